@@ -7,7 +7,7 @@ import (
 	"backhand/agent/config"
 )
 
-// agentClientFlags say which agent of this host is meant.
+// agentClientFlags returns the flags that select the local agent, followed by more.
 func agentClientFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		configFlag(),
@@ -18,12 +18,12 @@ func agentClientFlags(more ...cli.Flag) []cli.Flag {
 	}, more...)
 }
 
-// agentClientFromFlags returns the agentClientFromFlags of the agent that is meant.
 func agentClientFromFlags(c *cli.Context) (*agent.Client, error) {
 	return newAgentClient(c.String("state-dir"), c.String("config"))
 }
 
-// newAgentClient returns the client of the agent with that state_dir or, without one, with that file.
+// newAgentClient returns a client for the control socket in dir. If dir is empty, it uses
+// node.state_dir from the configuration file.
 func newAgentClient(dir, file string) (*agent.Client, error) {
 	if dir == "" {
 		var err error

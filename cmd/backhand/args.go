@@ -9,9 +9,9 @@ import (
 	"github.com/xrash/smetrics"
 )
 
-// normalizeArgs turns what a person typed behind the program's name into the one form that the library reads without surprises:
-// COMMAND --flag=value... -- ARGUMENT... The library stops looking for flags at the first argument, so that
-// 'explain URL --client X' would ignore X, and it calls a wrong value a "parse error".
+// normalizeArgs rewrites the arguments as COMMAND --flag=value... -- ARGUMENT... and validates the
+// flags. Package cli stops parsing flags at the first positional argument, so it would ignore the
+// flag in 'explain URL --client X', and it reports invalid values only as "parse error".
 func normalizeArgs(words []string) ([]string, error) {
 	switch {
 	case len(words) == 0:
@@ -48,14 +48,14 @@ func isHelpFlag(word string) bool {
 	return slices.Contains([]string{"-h", "--h", "-help", "--help"}, word)
 }
 
-// commandLine is what stands behind a command.
+// commandLine holds the parsed flags and arguments that follow a command name.
 type commandLine struct {
 	cmd         *cli.Command
 	flags       []flagValue
 	arguments   []string
-	pendingFlag cli.Flag // the next word is its value
-	wantsHelp   bool     // was asked for, which goes before any mistake
-	err         error    // the first
+	pendingFlag cli.Flag // the flag whose value is the next word
+	wantsHelp   bool     // takes precedence over err
+	err         error    // the first usage error
 }
 
 type flagValue struct{ name, value string }
@@ -78,7 +78,7 @@ func parseCommandLine(cmd *cli.Command, words []string) *commandLine {
 	return l
 }
 
-// parseFlag reads a word that begins with a dash. A long name may have one dash or two.
+// parseFlag parses a word that begins with a dash. Long names may have one or two dashes.
 func (l *commandLine) parseFlag(word string) {
 	typed, value, hasValue := strings.Cut(word, "=")
 	name := strings.TrimPrefix(typed[1:], "-")
@@ -93,12 +93,13 @@ func (l *commandLine) parseFlag(word string) {
 		l.setFlag(f, "true")
 	case f != nil:
 		l.pendingFlag = f
-	case len(name) > 3 && hint != "" || !l.parseShortFlags(word[1:]): // -confg is a slip, not -c onfg
+	case len(name) > 3 && hint != "" || !l.parseShortFlags(word[1:]): // -confg: a typo
 		l.recordError("unknown flag %q%s", typed, hint)
 	}
 }
 
-// parseShortFlags reads flags of one letter that stand together, of which the last may have a value: -wc FILE, -n3. It reports whether they are.
+// parseShortFlags parses combined one-letter flags, the last of which may take a value, as in -wc
+// FILE or -n3. It reports whether all letters are known flags.
 func (l *commandLine) parseShortFlags(letters string) bool {
 	for ; letters != ""; letters = letters[1:] {
 		switch f := findFlag(l.cmd, letters[:1]); {
@@ -126,7 +127,6 @@ func (l *commandLine) setFlag(f cli.Flag, value string) {
 	l.flags, l.pendingFlag = append(l.flags, flagValue{name, value}), nil
 }
 
-// lastValue returns what a flag was given last.
 func (l *commandLine) lastValue(name string) (value string) {
 	for _, f := range l.flags {
 		if f.name == name {
@@ -140,7 +140,7 @@ func (l *commandLine) recordError(format string, args ...any) {
 	l.err = cmp.Or(l.err, usagef("%[1]s: %[2]v; see 'backhand %[1]s --help'", l.cmd.Name, usagef(format, args...)))
 }
 
-// didYouMean returns " (did you mean NAME?)" if one of the names is much like what was typed, else "".
+// didYouMean returns " (did you mean NAME?)" for the name most similar to typed, or "" if none is.
 func didYouMean(typed string, names []string) (hint string) {
 	bare := func(s string) string { return strings.ToLower(strings.TrimLeft(s, "-")) }
 	best := 0.85
@@ -152,10 +152,9 @@ func didYouMean(typed string, names []string) (hint string) {
 	return hint
 }
 
-// noArgs is for commands without arguments.
 func noArgs(action cli.ActionFunc) cli.ActionFunc { return withArgs(0, 0, action) }
 
-// withArgs checks the number of arguments.
+// withArgs wraps action so that it first checks the number of positional arguments.
 func withArgs(minArgs, maxArgs int, action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		switch n := c.Args().Len(); {

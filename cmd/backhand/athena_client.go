@@ -21,20 +21,19 @@ import (
 	"backhand/status/athena"
 )
 
-// Bounds of what an engine answers, and of how long one waits for it.
 const (
-	maxAthenaResponseBytes = 17 << 20 // bytes; an engine writes at most about 16 MiB
-	maxRemoteTextBytes     = 2000     // bytes that are shown of why it refused
+	maxAthenaResponseBytes = 17 << 20 // the API sends at most about 16 MiB
+	maxRemoteTextBytes     = 2000     // longer error messages are truncated for display
 	minAthenaTimeout       = 100 * time.Millisecond
 	maxAthenaTimeout       = 5 * time.Minute
 	defaultAthenaURL       = "http://127.0.0.1:4446/athena"
 	defaultAthenaPath      = "/athena"
 )
 
-// athenaFlags say which engine is meant, and how it is asked.
+// athenaFlags returns the flags that configure the Athena API client, followed by more.
 func athenaFlags(more ...cli.Flag) []cli.Flag { return athenaFlagsWithConfig(configFlag(), more...) }
 
-// athenaFlagsWithConfig are the same with another flag for the file.
+// athenaFlagsWithConfig is like athenaFlags, but uses file as the --config flag.
 func athenaFlagsWithConfig(file cli.Flag, more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
@@ -55,14 +54,13 @@ func athenaFlagsWithConfig(file cli.Flag, more ...cli.Flag) []cli.Flag {
 	}, more...)
 }
 
-// athenaClient is an athenaClient that is asked over HTTP.
+// athenaClient is an HTTP client for an agent's Athena API, which messages call an engine.
 type athenaClient struct {
-	baseURL string // without slash at the end
+	baseURL string // has no trailing slash
 	target  athena.Target
 	timeout time.Duration
 }
 
-// athenaClientFromFlags returns the engine that is meant.
 func athenaClientFromFlags(c *cli.Context) (*athenaClient, error) {
 	timeout := c.Duration("timeout")
 	if timeout < minAthenaTimeout || timeout > maxAthenaTimeout {
@@ -82,7 +80,7 @@ func athenaClientFromFlags(c *cli.Context) (*athenaClient, error) {
 	return newAthenaClient(baseURL, token, timeout), nil
 }
 
-// resolveAthenaURL returns where the engine is: as the command line says, or else as the file does.
+// resolveAthenaURL returns the URL from --engine, the configuration or the default, in that order.
 func resolveAthenaURL(c *cli.Context) (string, error) {
 	if text := c.String("engine"); text != "" {
 		baseURL, err := parseAthenaURL(text)
@@ -101,13 +99,13 @@ func resolveAthenaURL(c *cli.Context) (string, error) {
 	return cmp.Or(baseURL, defaultAthenaURL), err
 }
 
-// parseAthenaURL reads http://host:port/path, where the path may be missing.
+// parseAthenaURL validates and normalizes http://host:port/path. The path is optional.
 func parseAthenaURL(text string) (string, error) {
 	const want = "want a URL such as " + defaultAthenaURL
 	text = strings.TrimSpace(text)
 	first, _, _ := strings.Cut(text, "/")
 	if _, port, err := net.SplitHostPort(first); err == nil && isPort(port) {
-		text = "http://" + text // as athena.listen has it
+		text = "http://" + text // accept host:port, the format of athena.listen
 	}
 	u, err := url.Parse(text)
 	switch {
@@ -131,16 +129,16 @@ func isPort(text string) bool {
 }
 
 func newAthenaClient(baseURL, token string, timeout time.Duration) *athenaClient {
-	u, _ := url.Parse(baseURL) // nil for an athena.path that is none: see do
+	u, _ := url.Parse(baseURL) // nil if athena.path is invalid; do reports that
 	return &athenaClient{baseURL: baseURL, target: athena.Target{URL: u, Token: token}, timeout: timeout}
 }
 
-// get asks, and wants JSON. What is refused is an error.
+// get requests JSON from an endpoint. It returns an error if the API rejects the request.
 func (e *athenaClient) get(ctx context.Context, endpoint string) (athena.Reply, error) {
 	return e.do(ctx, endpoint, nil)
 }
 
-// post sends arguments as JSON, and wants JSON.
+// post is like get, but sends arguments as a JSON body.
 func (e *athenaClient) post(ctx context.Context, endpoint string, arguments any) (athena.Reply, error) {
 	body, err := json.Marshal(arguments)
 	if err != nil {
@@ -165,13 +163,13 @@ func (e *athenaClient) do(ctx context.Context, endpoint string, body []byte) (at
 		return r, fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Status == http.StatusOK && (r.JSON || len(r.Body) == 0):
 		return r, nil
-	case r.Status == http.StatusServiceUnavailable && r.JSON: // an answer, too: nobody is eligible
+	case r.Status == http.StatusServiceUnavailable && r.JSON: // valid reply: no eligible member
 		return r, nil
 	}
 	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", e.baseURL, r.Status, http.StatusText(r.Status))
 }
 
-// describeError says what to do about an engine that does not answer.
+// describeError turns a transport error into a message that suggests a fix.
 func (e *athenaClient) describeError(err error) error {
 	var netErr net.Error
 	switch {
@@ -183,10 +181,10 @@ func (e *athenaClient) describeError(err error) error {
 		return fmt.Errorf("no engine answers at %s: does an agent run there, with that address in [athena]? (--engine names another URL)",
 			e.baseURL)
 	}
-	return fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(err.Error())) // a certificate's names, say, are whatever it has
+	// The error may quote names from an untrusted certificate.
+	return fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(err.Error()))
 }
 
-// decodeReply reads the JSON of a reply.
 func (e *athenaClient) decodeReply(r athena.Reply, into any) error {
 	if err := json.Unmarshal(r.Body, into); err != nil {
 		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", e.baseURL,

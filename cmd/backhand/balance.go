@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// maxBalanceCount is how many members of a farm may be asked for at once.
+// maxBalanceCount limits both the farms and the members per farm in one request.
 const maxBalanceCount = 64
 
 func balanceCommand() *cli.Command {
@@ -54,7 +54,7 @@ func balanceCommand() *cli.Command {
 	}
 }
 
-// balanceRequest is what is asked of an engine, as its interface names it.
+// balanceRequest is the JSON body of a request to the Athena API's balance endpoint.
 type balanceRequest struct {
 	Farms   []string `json:"farm"`
 	Members int      `json:"n,omitempty"`
@@ -63,7 +63,7 @@ type balanceRequest struct {
 	Done    []string `json:"done,omitempty"`
 }
 
-// balanceResult is what an engine answers for a farm.
+// balanceResult is the Athena API's response for one farm.
 type balanceResult struct {
 	Farm     string         `json:"farm"`
 	Members  []chosenMember `json:"members"`
@@ -102,7 +102,6 @@ func runBalance(c *cli.Context) error {
 	return errors.Join(err, noEligibleMemberError(results))
 }
 
-// parseBalanceRequest reads the command line.
 func parseBalanceRequest(c *cli.Context) (balanceRequest, error) {
 	w := balanceRequest{
 		Farms: c.Args().Slice(), Members: c.Int("members"), Client: c.String("client"), Explain: c.Bool("explain"),
@@ -134,7 +133,7 @@ func parseBalanceRequest(c *cli.Context) (balanceRequest, error) {
 	return w, nil
 }
 
-// balance asks for members. Nothing of the answer does anything to a terminal.
+// balance asks the API to choose members. It sanitizes the results for terminal output.
 func (e *athenaClient) balance(ctx context.Context, w balanceRequest) (results []balanceResult, err error) {
 	r, err := e.post(ctx, "balance", w)
 	if err == nil {
@@ -159,7 +158,7 @@ func (e *athenaClient) balance(ctx context.Context, w balanceRequest) (results [
 	return results, nil
 }
 
-// printBalanceResults writes a line for each farm, and how it came about.
+// printBalanceResults prints one line per farm, followed by its explanation, if any.
 func printBalanceResults(w io.Writer, results []balanceResult, urls bool) {
 	for _, g := range results {
 		words := make([]string, 0, len(g.Members))
@@ -177,7 +176,7 @@ func printBalanceResults(w io.Writer, results []balanceResult, urls bool) {
 	}
 }
 
-// noEligibleMemberError returns an error that names the farms of which noEligibleMemberError is eligible, and nil if there are none.
+// noEligibleMemberError returns an error that lists the farms without an eligible member, or nil.
 func noEligibleMemberError(results []balanceResult) error {
 	var lines []string
 	for _, g := range results {

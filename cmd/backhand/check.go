@@ -29,7 +29,6 @@ func checkCommand() *cli.Command {
 	}
 }
 
-// checkResult is what is found of a file.
 type checkResult struct {
 	File     string   `json:"file"`
 	Valid    bool     `json:"good"`
@@ -58,7 +57,7 @@ func runCheck(c *cli.Context) error {
 		return err
 	}
 	result.Valid, result.Summary, result.Warnings = true, cfg.Summary(), append(result.Warnings, cfg.Warnings...)
-	// Without an agent that answers, or with one that does not know the question, there is nobody to be cut off.
+	// Ignore errors: if no agent is running, or it is too old for this query, skip the warning.
 	if text, err := agent.NewClient(cfg.Node.StateDir).CutOff(c.Context, cfg); err == nil && text != "" {
 		result.Warnings = append(result.Warnings, text)
 	}

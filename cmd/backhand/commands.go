@@ -2,13 +2,14 @@ package main
 
 import "github.com/urfave/cli/v2"
 
-// A commandGroup is a heading of the help, and the commands below it.
+// A commandGroup is a list of commands under one heading in the help.
 type commandGroup struct {
 	title    string
 	commands []*cli.Command
 }
 
-// commandGroups lists all commands. Help, man pages, completion and contrib/docs/commands.md are made from what a command says of itself.
+// commandGroups lists all commands. The help, man pages, shell completion and
+// contrib/docs/commands.md are generated from these definitions.
 func commandGroups() []commandGroup {
 	return []commandGroup{
 		{"Getting started", []*cli.Command{
@@ -54,7 +55,6 @@ func commandGroups() []commandGroup {
 	}
 }
 
-// commands returns all of them, in the order of the help.
 func commands() (all []*cli.Command) {
 	for _, t := range commandGroups() {
 		all = append(all, t.commands...)
@@ -69,7 +69,7 @@ func commandNames() (names []string) {
 	return names
 }
 
-// findCommand returns the command, or the mistake that there is none.
+// findCommand returns the named command, or a usage error if there is none.
 func findCommand(name string) (*cli.Command, error) {
 	for _, cmd := range commands() {
 		if cmd.HasName(name) {

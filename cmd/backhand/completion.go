@@ -13,10 +13,11 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// completeFlag ends a command line of which a shell wants to know what could come next. A lone dash before it asks for flags.
+// completeFlag, as the last argument, requests completions. A lone dash before it requests flags.
 const completeFlag = "--generate-bash-completion"
 
-// The scripts ask the program itself, so that they never differ from it. Where it names nothing, the shell offers files.
+// completionScripts holds the script for each shell. The scripts query the binary, so they never
+// become outdated, and fall back to file names if it suggests nothing.
 var completionScripts = map[string]string{
 	"bash": `_backhand() {
   local words now=${COMP_WORDS[COMP_CWORD]} before=${COMP_LINE:0:COMP_POINT}
@@ -61,7 +62,7 @@ func completionCommand() *cli.Command {
 	}
 }
 
-// completeArgs returns what could come behind the words.
+// completeArgs returns the candidates for the word that follows words.
 func completeArgs(ctx context.Context, words []string) []string {
 	switch {
 	case len(words) == 0:
@@ -88,7 +89,7 @@ func completeArgs(ctx context.Context, words []string) []string {
 	return flagNames(cmd)
 }
 
-// completePlaceholder returns what a word of the help stands for.
+// completePlaceholder returns the possible values of a usage placeholder such as FARM.
 func (l *commandLine) completePlaceholder(ctx context.Context, word string) []string {
 	switch word = strings.Trim(word, "[]."); {
 	case strings.Contains(word, "|"):
@@ -105,10 +106,11 @@ func (l *commandLine) completePlaceholder(ctx context.Context, word string) []st
 	return nil
 }
 
-// shellSafeName are names that mean nothing to a shell. A node's name is whatever its beats say, and bash expands what it is offered.
+// shellSafeName matches names without shell metacharacters. Nodes choose their own names, and bash
+// expands completion candidates.
 var shellSafeName = regexp.MustCompile(`^\w[\w.-]*$`)
 
-// fetchAgentNames returns the members or the farms that the agent of this host knows, if it answers at once.
+// fetchAgentNames returns the member or farm names known to the local agent, or nil on failure.
 func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []string) {
 	client, err := newAgentClient(l.lastValue("state-dir"), cmp.Or(l.lastValue("config"), os.Getenv(configEnvVar), defaultConfigPath))
 	if err != nil {
@@ -116,7 +118,7 @@ func (l *commandLine) fetchAgentNames(ctx context.Context, farms bool) (names []
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	view, _ := client.View(ctx) // empty, if it does not
+	view, _ := client.View(ctx) // the view is empty on error
 	for _, row := range view.Rows {
 		name := row.Name
 		if farms {

@@ -48,7 +48,7 @@ func cookieCommand() *cli.Command {
 	}
 }
 
-// loadCookieConfig returns the cookie with the keys that are meant.
+// loadCookieConfig loads the cookie signing keys from --key-file or the configuration file.
 func loadCookieConfig(c *cli.Context) (*config.Cookie, error) {
 	if file := c.String("key-file"); file != "" {
 		return config.ReadCookie(file)
@@ -88,7 +88,6 @@ func verifyCookie(c *cli.Context) error {
 	return nil
 }
 
-// formatCookieInstruction says what a cookie says.
 func formatCookieInstruction(do, target string, expires time.Time) string {
 	return do + " " + node.Printable(target) + ", until " + expires.UTC().Format("2006-01-02 15:04:05 UTC")
 }

@@ -17,7 +17,7 @@ import (
 	"backhand/status"
 )
 
-// How long the doctor listens: by default long enough for three beats.
+// By default, doctor listens for the longer of defaultListenDuration and defaultListenBeats beats.
 const (
 	defaultListenDuration = 5 * time.Second
 	minListenDuration     = 500 * time.Millisecond
@@ -73,7 +73,7 @@ func runDoctor(c *cli.Context) error {
 	return nil
 }
 
-// gatherDoctorFacts reads the file and gathers the facts. If the file has mistakes, they are all that is known.
+// gatherDoctorFacts probes the network. For an invalid configuration, it only records the errors.
 func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err error) {
 	file := c.String("config")
 	cfg, err := config.Load(file, candidacy.Builtin())
@@ -104,7 +104,7 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	return facts, nil, err
 }
 
-// doctorOptions says how to examine: for how long, with which keys, and whom to ask.
+// doctorOptions returns the duration, the keys and the callbacks that query the local agent.
 func doctorOptions(c *cli.Context, cfg *config.Config) (opt doctor.Options, err error) {
 	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: peerTLSConfig(cfg.Node.Identity)}
 	if !c.IsSet("for") {
@@ -134,7 +134,6 @@ func doctorOptions(c *cli.Context, cfg *config.Config) (opt doctor.Options, err 
 	return opt, nil
 }
 
-// doctorConfig returns what of a file is about beats.
 func doctorConfig(cfg *config.Config) doctor.Config {
 	g := &cfg.Gossip
 	conf := doctor.Config{
@@ -148,7 +147,7 @@ func doctorConfig(cfg *config.Config) doctor.Config {
 	return conf
 }
 
-// peerTLSConfig says how peers whose address is https prove who they are; nil is the default.
+// peerTLSConfig returns the settings for verifying HTTPS peers, or nil to use the defaults.
 func peerTLSConfig(id config.Identity) *tls.Config {
 	if id.Roots == nil && id.ServerName == "" {
 		return nil
@@ -156,7 +155,7 @@ func peerTLSConfig(id config.Identity) *tls.Config {
 	return &tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}
 }
 
-// doctorAgentFromView takes from an agent's page what the doctor wants to know.
+// doctorAgentFromView extracts the data that package doctor needs from an agent's status view.
 func doctorAgentFromView(v *status.View) *doctor.Agent {
 	a := &doctor.Agent{
 		ID: v.Agent.ID, Name: v.Agent.Name, Cluster: v.Cluster, State: string(v.Agent.State), ConfigHash: v.Agent.ConfigHash,
@@ -167,7 +166,7 @@ func doctorAgentFromView(v *status.View) *doctor.Agent {
 	}
 	for _, f := range v.Findings {
 		a.Doubles = a.Doubles || f.Kind == "clone" || f.Kind == "name"
-		if f.Kind != status.FindingMap { // no request fails by that
+		if f.Kind != status.FindingMap { // this kind does not affect requests
 			a.Findings = append(a.Findings, f.Text)
 		}
 	}
@@ -175,7 +174,7 @@ func doctorAgentFromView(v *status.View) *doctor.Agent {
 	for i := range v.Rows {
 		r := &v.Rows[i]
 		if r.ID == "" || r.Self || r.Untrusted || r.Host == nil || seen[r.ID] {
-			continue // no agent, or another farm of the same node
+			continue // not a peer agent, or a node already seen in another farm
 		}
 		seen[r.ID] = true
 		k := doctor.Known{
@@ -184,13 +183,13 @@ func doctorAgentFromView(v *status.View) *doctor.Agent {
 		}
 		var address string
 		address, k.TLS = strings.CutPrefix(r.Address, "https://")
-		k.Addr, _ = netip.ParseAddrPort(address) // the zero value for a node that has none
+		k.Addr, _ = netip.ParseAddrPort(address) // zero if the node has no address
 		a.Nodes = append(a.Nodes, k)
 	}
 	return a
 }
 
-// secondsToDuration returns a time that a page gives in secondsToDuration; they are finite there.
+// secondsToDuration converts s, which is always finite in a status view, and clamps the result.
 func secondsToDuration(s float64) time.Duration {
 	const limit = 1e9 // 30 years
 	return time.Duration(min(max(s, 0), limit) * float64(time.Second))

@@ -78,7 +78,7 @@ func validateReasonFlag(c *cli.Context) error {
 func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	name := c.Args().First()
 	switch {
-	case c.Args().Present() && name == "": // a variable that is not set must not mean this host
+	case c.Args().Present() && name == "": // an unset shell variable must not drain this host
 		return usagef("%s: the node name is empty", c.Command.Name)
 	case c.IsSet("timeout") && !c.Bool("wait"):
 		return usagef("drain: --timeout requires --wait")
@@ -101,11 +101,12 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	return waitUntilIdle(c, a, s)
 }
 
-// sendNodeCommand has a node drained, or that ended. This host, which is "", needs no --force: scripts that stop it rely on that.
+// sendNodeCommand drains or undrains the named node. An empty name means this host and implies
+// --force, which shutdown scripts rely on.
 func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
 	s, err := a.Command(c.Context, agent.Command{Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(), Force: name == "" || c.Bool("force")})
 	if errors.Is(err, errors.ErrUnsupported) && name == "" && !c.Bool("wait") {
-		return s, a.Do(c.Context, action) // the program was replaced, and the agent not yet
+		return s, a.Do(c.Context, action) // the running agent is older than this binary
 	}
 	for _, farm := range s.LastOf {
 		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: no member of farm %s accepts requests "+
@@ -114,7 +115,6 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 	return s, err
 }
 
-// currentUserName returns who runs the command.
 func currentUserName() string {
 	name := strconv.Itoa(os.Getuid())
 	if u, err := user.Current(); err == nil {
@@ -123,7 +123,8 @@ func currentUserName() string {
 	return cmp.Or(os.Getenv("SUDO_USER"), name)
 }
 
-// waitUntilIdle goes by the node's beats. The first does not count: in its time some front may not have known yet.
+// waitUntilIdle polls until the node's beats report no requests. It ignores the first beat, which
+// covers a period in which some load balancers may not have known about the drain.
 func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 	if s.Direct {
 		return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces "+

@@ -30,7 +30,7 @@ func eventsCommand() *cli.Command {
 	}
 }
 
-// eventPrinter prints the events of views that it has not printed as they are.
+// eventPrinter prints the events that are new or have changed since the previous status view.
 type eventPrinter struct {
 	w             io.Writer
 	asJSON, watch bool
@@ -38,7 +38,7 @@ type eventPrinter struct {
 }
 
 type printedEvent struct {
-	agentStarted int64 // of the agent: the next one counts anew
+	agentStarted int64 // event IDs start over when the agent restarts
 	id           uint64
 	state        string
 	ongoing      bool

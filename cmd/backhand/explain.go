@@ -84,7 +84,7 @@ func explainCommand() *cli.Command {
 	}
 }
 
-// fetchExplanation asks the running agent, or the file.
+// fetchExplanation queries the running agent or, with --file, evaluates that configuration.
 func fetchExplanation(c *cli.Context, q agent.Question) (e agent.Explanation, err error) {
 	if !c.IsSet("file") {
 		client, err := agentClientFromFlags(c)
@@ -103,7 +103,6 @@ func fetchExplanation(c *cli.Context, q agent.Question) (e agent.Explanation, er
 	return agent.ExplainFile(cfg, q)
 }
 
-// parseExplainRequest makes the request that is asked about.
 func parseExplainRequest(c *cli.Context) (agent.Question, error) {
 	host, target, ok := splitRequestURL(c.Args().First(), c.String("method"))
 	if !ok {
@@ -140,11 +139,11 @@ func parseExplainRequest(c *cli.Context) (agent.Question, error) {
 	return q, nil
 }
 
-// splitRequestURL returns what a client sends for a URL: as it is written, since the spelling may matter, but with spaces and letters
-// outside ASCII encoded, as browsers do. Scheme and host may lack, as in a request. OPTIONS takes an asterisk, too, and
-// CONNECT host:port.
+// splitRequestURL returns the host and request target that a client sends for a URL. It keeps the
+// spelling, which can affect routing, but percent-encodes spaces and non-ASCII bytes as browsers
+// do. It also accepts a bare path, * for OPTIONS, and host:port for CONNECT.
 func splitRequestURL(text, method string) (host, target string, ok bool) {
-	text, _, _ = strings.Cut(text, "#") // clients keep that for themselves
+	text, _, _ = strings.Cut(text, "#") // clients do not send the fragment
 	scheme, rest, hasHost := strings.Cut(text, "://")
 	switch {
 	case strings.HasPrefix(text, "/"), method == http.MethodConnect, method == http.MethodOptions && text == "*":
@@ -163,7 +162,7 @@ func splitRequestURL(text, method string) (host, target string, ok bool) {
 	return host, encodeLikeBrowser(target), host != ""
 }
 
-// encodingNotice returns what is to be said if the target that is explained is not the one written in the URL, else "".
+// encodingNotice returns a message for the user if encoding changed the target, or "" otherwise.
 func encodingNotice(url, target string) string {
 	url, _, _ = strings.Cut(url, "#")
 	if strings.HasSuffix(url, strings.TrimPrefix(target, "/")) {
@@ -185,26 +184,26 @@ func encodeLikeBrowser(url string) string {
 	return b.String()
 }
 
-// How much of a large farm is shown, unless all of it is asked for.
+// Limits on the members listed for each step, unless --all is set.
 const (
-	maxRemainingShown = 8 // members of those who were left
-	maxDroppedShown   = 4 // of those who were dropped
+	maxRemainingShown = 8
+	maxDroppedShown   = 4
 )
 
-// Bounds of a line, in characters.
+// Layout limits, in characters.
 const (
-	maxMemberListWidth = 110 // in which those who were left stand side by side
-	maxStepColumnWidth = 30  // of a step that stands on the line with them
+	maxMemberListWidth = 110 // longer lists are printed one member per line
+	maxStepColumnWidth = 30  // longer step names get their own line
 )
 
-// explainPrinter writes an explanation for people.
+// explainPrinter prints an explanation as text.
 type explainPrinter struct {
 	w         io.Writer
 	showAll   bool
-	stepWidth int // of the column with the steps
+	stepWidth int // width of the column of step names
 }
 
-// printSteps writes those who were left by each step, and below them why others were not.
+// printSteps prints the members that remain after each step, and why the others were dropped.
 func (p *explainPrinter) printSteps(e agent.Explanation) {
 	p.printPreamble(e, "")
 	if reachedChain(e) {
@@ -224,12 +223,13 @@ func (p *explainPrinter) printSteps(e agent.Explanation) {
 	p.printOutcome(e)
 }
 
-// reachedChain reports whether the request has got as far as a chain. Of what is answered here, only 503 says that this found nobody.
+// reachedChain reports whether the request was routed to a chain. Among the responses that the
+// agent generates itself, only 503 indicates that a chain found no member.
 func reachedChain(e agent.Explanation) bool {
 	return len(e.Chain) > 0 && (e.Status == 0 || e.Status == http.StatusServiceUnavailable || len(e.Candidates) > 0 || e.Chosen != nil)
 }
 
-// printRoute writes what follows from the file alone.
+// printRoute prints the output for --file: only what the configuration determines.
 func (p *explainPrinter) printRoute(e agent.Explanation) {
 	p.printPreamble(e, "")
 	if reachedChain(e) {
@@ -239,7 +239,6 @@ func (p *explainPrinter) printRoute(e agent.Explanation) {
 	p.printOutcome(e)
 }
 
-// routeHeading names the route, and that from which it takes its farm.
 func routeHeading(e agent.Explanation) string {
 	s := "route " + e.Route
 	if e.Route == "" {
@@ -254,7 +253,7 @@ func routeHeading(e agent.Explanation) string {
 	return node.Printable(s)
 }
 
-// printRules writes what the request meets, and whose that is if not its route's.
+// printRules prints the settings that apply to the request, and the source of inherited ones.
 func (p *explainPrinter) printRules(e agent.Explanation) {
 	for _, r := range e.Rules {
 		if r.From != "route "+e.Route {
@@ -286,7 +285,7 @@ func (p *explainPrinter) printPreamble(e agent.Explanation, suffix string) {
 	}
 }
 
-// printStepName writes what stands in the column with the steps; one that is too long has a line of its own.
+// printStepName prints the first column. A name that does not fit gets its own line.
 func (p *explainPrinter) printStepName(step string) {
 	if utf8.RuneCountInString(step) > p.stepWidth {
 		fmt.Fprintln(p.w, step)
@@ -295,8 +294,7 @@ func (p *explainPrinter) printStepName(step string) {
 	fmt.Fprintf(p.w, "%-*s  ", p.stepWidth, step)
 }
 
-// printRemaining writes members in their order, each with what the step saw of it: side by side, or one below the other if that would
-// be too long.
+// printRemaining prints the members in order, with the values that the step used.
 func (p *explainPrinter) printRemaining(step string, marks []agent.Mark) {
 	all := make([]string, 0, len(marks))
 	for _, m := range marks {
@@ -316,10 +314,10 @@ func (p *explainPrinter) printRemaining(step string, marks []agent.Mark) {
 	fmt.Fprintln(p.w, strings.Join(all, separator))
 }
 
-// printDropped writes a line for each, with the reason.
+// printDropped prints one line per member, with the reason.
 func (p *explainPrinter) printDropped(label string, marks []agent.Mark) {
 	more := len(marks) - maxDroppedShown
-	if more > 1 && !p.showAll { // the last one takes no more room than to say that it is there
+	if more > 1 && !p.showAll { // "and 1 more" would take as much space as the member
 		marks = marks[:maxDroppedShown]
 	} else {
 		more = 0
@@ -332,7 +330,7 @@ func (p *explainPrinter) printDropped(label string, marks []agent.Mark) {
 	}
 }
 
-// printTraces writes what became of the members that were asked for.
+// printTraces prints the position after each step for the members selected by --node.
 func (p *explainPrinter) printTraces(e agent.Explanation) {
 	for i, t := range e.Traces {
 		if i > 0 {
@@ -364,7 +362,6 @@ func (p *explainPrinter) printTraces(e agent.Explanation) {
 	}
 }
 
-// formatPosition says where a step left a member.
 func formatPosition(s agent.Place) string {
 	note := node.Printable(s.Note)
 	switch {
@@ -409,7 +406,7 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	}
 }
 
-// noSuchMemberError says who there is.
+// noSuchMemberError returns the error for an unknown --node, listing the farm's members.
 func noSuchMemberError(name string, e agent.Explanation) error {
 	var known []string
 	for _, marks := range [][]agent.Mark{e.Candidates, e.Unfit} {
@@ -438,7 +435,7 @@ func formatMember(m agent.Mark) string {
 	return s
 }
 
-// printRoutingCookies writes what an application says by cookies of where the request goes, and what becomes of that.
+// printRoutingCookies prints the instruction in each routing cookie and its effect.
 func (p *explainPrinter) printRoutingCookies(e agent.Explanation) {
 	for _, o := range e.Orders {
 		label := "routing cookie"

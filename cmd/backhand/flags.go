@@ -13,14 +13,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// configFlag names the file.
 func configFlag() cli.Flag {
 	f := longConfigFlag()
 	f.Aliases = []string{"c"}
 	return f
 }
 
-// longConfigFlag is for commands whose -c is another flag.
+// longConfigFlag returns --config without its alias, for commands that use -c for another flag.
 func longConfigFlag() *cli.StringFlag {
 	return &cli.StringFlag{
 		Name: "config", Value: defaultConfigPath, Usage: "the configuration `FILE`", EnvVars: []string{configEnvVar},
@@ -34,7 +33,6 @@ const (
 
 func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON"} }
 
-// findFlag returns the command's flag, or nil.
 func findFlag(cmd *cli.Command, name string) cli.Flag {
 	for _, f := range cmd.Flags {
 		if slices.Contains(f.Names(), name) {
@@ -44,7 +42,6 @@ func findFlag(cmd *cli.Command, name string) cli.Flag {
 	return nil
 }
 
-// flagNames returns the long names, with their dashes.
 func flagNames(cmd *cli.Command) (names []string) {
 	for _, f := range cmd.Flags {
 		names = append(names, withDashes(f.Names()[0]))
@@ -59,7 +56,7 @@ func withDashes(name string) string {
 	return "--" + name
 }
 
-// flagPlaceholder returns the word for a flag's value, which stands in back quotes in its usage; "" if it takes none.
+// flagPlaceholder returns the back-quoted value name in f's usage, or "" if f takes no value.
 func flagPlaceholder(f cli.Flag) string {
 	doc, ok := f.(cli.DocGenerationFlag)
 	if !ok || !doc.TakesValue() {
@@ -70,7 +67,7 @@ func flagPlaceholder(f cli.Flag) string {
 	return cmp.Or(word, "VALUE")
 }
 
-// flagSynopsis returns "--config, -c FILE".
+// flagSynopsis returns a flag's names and placeholder, such as "--config, -c FILE".
 func flagSynopsis(f cli.Flag) string {
 	var names []string
 	for _, name := range f.Names() {
@@ -79,7 +76,7 @@ func flagSynopsis(f cli.Flag) string {
 	return strings.TrimSpace(strings.Join(names, ", ") + " " + flagPlaceholder(f))
 }
 
-// flagDescription says what a flag does, and what holds without it unless that is nothing.
+// flagDescription returns a flag's usage text, followed by its default unless that is zero.
 func flagDescription(f cli.Flag) string {
 	doc := f.(cli.DocGenerationFlag)
 	var defaults []string
@@ -100,12 +97,12 @@ func flagDescription(f cli.Flag) string {
 	return text
 }
 
-// formatDuration writes a time as one does in the file: 1h, not 1h0m0s.
+// formatDuration formats d as in the configuration file: 1h, not 1h0m0s.
 func formatDuration(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
-// validateFlagValue says what the flag wants in place of the value; "" if it takes it.
+// validateFlagValue returns "" if value is valid for f, or else describes the expected value.
 func validateFlagValue(f cli.Flag, value string) string {
 	var err error
 	want := "an integer"
@@ -131,7 +128,7 @@ func validateFlagValue(f cli.Flag, value string) string {
 	return want
 }
 
-// normalizeFlagValue returns the value of a flag as the library reads it, which knows "24h" and not "1d".
+// normalizeFlagValue converts durations such as "1d" to a form that package cli accepts ("24h").
 func normalizeFlagValue(cmd *cli.Command, v flagValue) string {
 	for _, f := range cmd.Flags {
 		if _, isDuration := f.(*cli.DurationFlag); isDuration && slices.Contains(f.Names(), v.name) {
@@ -143,11 +140,11 @@ func normalizeFlagValue(cmd *cli.Command, v flagValue) string {
 	return v.value
 }
 
-// trimEnvVars takes from those that stand for flags what a file of variables leaves around a value: blanks, a CR, quotes.
+// trimEnvVars strips the whitespace and quotes that environment files can leave around values.
 func trimEnvVars() {
 	for _, name := range []string{configEnvVar, "BACKHAND_ENGINE", "BACKHAND_TOKEN_FILE"} {
 		if value, isSet := os.LookupEnv(name); isSet {
-			_ = os.Setenv(name, strings.Trim(value, " \t\r\n\"'")) // which fails only for a name that is none
+			_ = os.Setenv(name, strings.Trim(value, " \t\r\n\"'")) // fails only for invalid names
 		}
 	}
 }

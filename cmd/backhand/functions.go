@@ -39,7 +39,7 @@ func functionsCommand() *cli.Command {
 	}
 }
 
-// A functionInfo is something that a step may name.
+// functionInfo describes a candidacy function, which can be used as a step in a chain.
 type functionInfo struct {
 	Name    string `json:"name"`
 	Usage   string `json:"usage"`
@@ -65,7 +65,6 @@ func functionNames() (names []string) {
 	return names
 }
 
-// firstSentence returns the first sentence of a text.
 func firstSentence(s string) string {
 	if i := strings.Index(s, ". "); i >= 0 {
 		return s[:i+1]

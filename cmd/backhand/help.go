@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// What the program says of itself.
+// The introduction in the help and in the main man page.
 const (
 	programSummary     = "a load-aware HTTP load balancer and reverse proxy"
 	programDescription = "Start with 'backhand demo', which runs a whole cluster on this machine. " +
@@ -23,7 +23,7 @@ const (
 		"command, the exit code is 128 plus the signal number: 130 for SIGINT, 143 for SIGTERM."
 )
 
-// Columns of the help: where no terminal says how many it has, and at most.
+// The width of the help, in columns. The default applies if the output is not a terminal.
 const defaultHelpWidth, maxHelpWidth = 100, 120
 
 func helpCommand() *cli.Command {
@@ -45,7 +45,7 @@ func helpCommand() *cli.Command {
 	}
 }
 
-// helpPrinter writes help in so many columns.
+// helpPrinter prints help text wrapped at width columns.
 type helpPrinter struct {
 	w     io.Writer
 	width int
@@ -90,7 +90,7 @@ func (h helpPrinter) printDescription(description string) {
 	}
 }
 
-// printWrapped writes a text to the right of its head.
+// printWrapped prints head followed by text, and indents continuation lines to the width of head.
 func (h helpPrinter) printWrapped(head, text string) {
 	line := head
 	for word := range strings.FieldsSeq(text) {
@@ -103,10 +103,10 @@ func (h helpPrinter) printWrapped(head, text string) {
 	fmt.Fprintln(h.w, strings.TrimRight(line, " "))
 }
 
-// A paragraph is a part of a description.
+// A paragraph is a block of lines in a command's description.
 type paragraph struct {
 	text     string
-	verbatim bool // its lines are indented, and stay as they are
+	verbatim bool // the lines are indented and must not be wrapped
 }
 
 func splitParagraphs(description string) (all []paragraph) {

@@ -51,18 +51,17 @@ func keygenCommand() *cli.Command {
 	}
 }
 
-// keyFileHeader is what a new key file begins with.
 const keyFileHeader = `# backhand keys: NUMBER SECRET [receive-only], the same on all hosts. The agent
 # sends with the highest key that is not receive-only. Anyone with a key can impersonate a node.
 `
 
-// addKey makes a key file with key 1, or adds the next key to one that is there, and tells what to do with it.
+// addKey adds the next key to a key file, creating it if needed, and prints the rollout steps to w.
 func addKey(file string, w io.Writer) error {
-	file, err := filepath.Abs(file) // as gossip.keys must name it
+	file, err := filepath.Abs(file) // gossip.keys needs an absolute path
 	if err != nil {
 		return fmt.Errorf("key file: %w", err)
 	}
-	target, err := filepath.EvalSymlinks(file) // a link stays one
+	target, err := filepath.EvalSymlinks(file) // write to the target, so a symlink is preserved
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if err := writeKeyFile(file, keyFileHeader+wire.NewKey(1).Line()+"\n", nil); err != nil {
@@ -92,7 +91,6 @@ func addKey(file string, w io.Writer) error {
 	return nil
 }
 
-// appendKeyLine adds a line to a key file, and keeps all that is in it.
 func appendKeyLine(file, line string) error {
 	st, err := os.Stat(file)
 	if err != nil {
@@ -112,7 +110,7 @@ func appendKeyLine(file, line string) error {
 	return writeKeyFile(file, string(text), st)
 }
 
-// nextKey returns one with the number after the highest, or the first.
+// nextKey generates a key whose ID is one above the highest ID in keys.
 func nextKey(file string, keys []wire.Key) (wire.Key, error) {
 	highest := uint8(0)
 	for _, k := range keys {
@@ -123,11 +121,11 @@ func nextKey(file string, keys []wire.Key) (wire.Key, error) {
 			"key file under another name, and roll it out like a first key", file)
 	}
 	key := wire.NewKey(highest + 1)
-	key.ReceiveOnly = len(keys) > 0 // the mode is what keeps the first one back
+	key.ReceiveOnly = len(keys) > 0 // the first key is rolled out with key_mode instead
 	return key, nil
 }
 
-// writeKeyFile replaces the file whole or not at all. One that was there keeps its owner and mode.
+// writeKeyFile atomically replaces the file. If oldInfo is not nil, its owner and mode are kept.
 func writeKeyFile(file, text string, oldInfo fs.FileInfo) (err error) {
 	mode := fs.FileMode(0o600)
 	if oldInfo != nil {
@@ -155,7 +153,6 @@ func writeKeyFile(file, text string, oldInfo fs.FileInfo) (err error) {
 	return nil
 }
 
-// What to do with the first key, and with any other.
 const (
 	firstKeyInstructions = `Wrote key 1 to %s.
 Enable it in three steps. Finish each step on all hosts before you start the next:

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// logQueue writes the lines of a log without that anybody waits for its reader: a journal that hangs, or a terminal that was halted, would
-// else stop whoever has something to say, such as the loop that makes the snapshots.
+// logQueue is a non-blocking log writer. Without it, a hung journal or a paused terminal would
+// block every goroutine that logs, including the one that publishes snapshots.
 type logQueue struct {
 	lines      chan []byte
 	dropped    atomic.Int64
@@ -21,14 +21,14 @@ const (
 	logFlushTimeout   = 5 * time.Second
 )
 
-// newQueuedLogger returns a log, and the function that writes what still waits, and ends it.
+// newQueuedLogger returns a non-blocking logger and a function that flushes and stops it.
 func newQueuedLogger(w io.Writer, asJSON bool, level slog.Leveler) (*slog.Logger, func()) {
 	q := &logQueue{lines: make(chan []byte, maxQueuedLogLines), quit: make(chan struct{}), done: make(chan struct{})}
 	go q.run(w, newLogger(w, asJSON, level))
 	return newLogger(q, asJSON, level), q.flushAndStop
 }
 
-// Write queues a line, or counts it as lost.
+// Write queues a line, or drops it if the queue is full.
 func (q *logQueue) Write(line []byte) (int, error) {
 	select {
 	case q.lines <- bytes.Clone(line):
@@ -43,7 +43,7 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 	for {
 		select {
 		case line := <-q.lines:
-			_, _ = w.Write(line) // there is nobody to tell
+			_, _ = w.Write(line) // there is nowhere to report the error
 			if n := q.dropped.Swap(0); n > 0 {
 				direct.Warn("dropped log lines because the log reader is too slow", "lines", n)
 			}
@@ -63,7 +63,6 @@ func (q *logQueue) flushAndStop() {
 	}
 }
 
-// newLogger returns a log for people, or for programs.
 func newLogger(w io.Writer, asJSON bool, level slog.Leveler) *slog.Logger {
 	opts := &slog.HandlerOptions{Level: level}
 	if asJSON {

@@ -1,8 +1,7 @@
-// Command backhand is the agent, and the commands that talk to it. 'backhand help' lists them.
+// Command backhand runs the agent and the tools that control it. Run 'backhand help' for a list.
 //
-// It exits with 0 if all went well, with 1 if something did not, with 2 for a mistake in the command line or in the
-// configuration file, and with 128 and the signal's number if a signal cut it short. 'backhand monitor' has the codes
-// of a plugin of Nagios.
+// The exit code is 0 on success, 1 on failure, 2 for a usage or configuration error, and 128 plus
+// the signal number if interrupted. 'backhand monitor' uses the Nagios plugin exit codes.
 package main
 
 import (
@@ -31,7 +30,7 @@ func main() {
 	os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr))
 }
 
-// run runs one command and returns the exit code. All that a person is to read of an error is printed here.
+// run runs one command, prints any error that it returns, and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if last := len(args) - 1; last > 0 && args[last] == completeFlag {
 		for _, word := range completeArgs(ctx, args[1:last]) {
@@ -59,7 +58,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return exitError
 }
 
-// errorText is what a person reads: the mistakes of a file stand for themselves, a line each; anything else is ours.
+// errorText prefixes err with "backhand: ", except for configuration errors, which name their file.
 func errorText(err error) string {
 	if isConfigError(err) {
 		return err.Error()
@@ -67,25 +66,25 @@ func errorText(err error) string {
 	return "backhand: " + err.Error()
 }
 
-// isConfigError reports whether the error is the mistakes of a file, read here or by the agent.
+// isConfigError reports whether err lists errors in a file, found by this process or by the agent.
 func isConfigError(err error) bool {
 	return errors.As(err, new(*config.Errors)) || errors.As(err, new(*agent.MistakesError)) || errors.As(err, new(*sim.Mistakes))
 }
 
-// usageError is a mistake in the command line.
+// usageError is an error in the command line.
 type usageError struct{ text string }
 
 func (e *usageError) Error() string { return e.text }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
 
-// exitCode is the end of a command that has said all there is to say.
+// exitCode is an error that only sets the exit code. The command has already printed its output.
 type exitCode int
 
-// Error returns it; nobody shows it.
+// Error implements the error interface. The text is never shown.
 func (e exitCode) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
-// newApp returns what runs a command line that is spelled out. The library prints nothing itself.
+// newApp returns the app that runs the output of normalizeArgs. Package cli's own output is off.
 func newApp(stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name: "backhand", Commands: commands(), Writer: stdout, ErrWriter: stderr, HideHelp: true, HideVersion: true,

@@ -76,10 +76,11 @@ func commandManPage(cmd *cli.Command) string {
 	return page + ".SH SEE ALSO\n.BR backhand (8)\n"
 }
 
-// manPageHeader returns a page up to the end of its description.
+// manPageHeader returns the title and the NAME, SYNOPSIS and DESCRIPTION sections of a man page.
 func manPageHeader(name, summary, synopsis, description string) string {
 	date := time.Now()
-	if s, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil { // of a reproducible build
+	// Reproducible.
+	if s, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil {
 		date = time.Unix(s, 0)
 	}
 	page := fmt.Sprintf(".TH %s 8 %s backhand\n.nh\n.ad l\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n",
@@ -96,7 +97,7 @@ func manPageHeader(name, summary, synopsis, description string) string {
 	return page
 }
 
-// escapeRoff returns a text in which nothing is a request or turns into a typographer's character.
+// escapeRoff escapes text so that roff neither reads it as requests nor alters dashes and quotes.
 func escapeRoff(text string) string {
 	return strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "\n.", "\n\\&.").Replace("\n" + text)[1:]
 }

@@ -42,7 +42,7 @@ func runMirror(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for i := range results { // what other engines say, and the certificates of whoever answers in their place
+	for i := range results { // these may contain text from remote servers and their certificates
 		m := &results[i]
 		m.Error = sanitizeRemoteText(m.Error)
 		for j, d := range m.Differences {
@@ -69,7 +69,6 @@ func runMirror(c *cli.Context) error {
 	return nil
 }
 
-// printMirrorResults prints a line for each engine, and one for each difference.
 func printMirrorResults(w io.Writer, results []agent.Mirrored) {
 	for _, m := range results {
 		if m.Error != "" {

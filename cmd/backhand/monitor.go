@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Exit codes of plugins of Nagios.
+// Nagios plugin exit codes.
 const (
 	nagiosOK       = 0
 	nagiosWarning  = 1
@@ -20,12 +20,11 @@ const (
 	nagiosUnknown  = 3
 )
 
-// maxUnhealthyThreshold bounds the thresholds.
 const maxUnhealthyThreshold = 1_000_000
 
 const monitorCommandName = "monitor"
 
-// monitorCommand is what mod_athena's ath_monitor.sh was for: it alarmed on down and on out. Codes and output are Nagios'.
+// monitorCommand replaces mod_athena's ath_monitor.sh, which also alerted on down and out members.
 func monitorCommand() *cli.Command {
 	return &cli.Command{
 		Name: monitorCommandName, Usage: "check farms as a Nagios plugin", ArgsUsage: "[FARM...]",
@@ -39,7 +38,7 @@ func monitorCommand() *cli.Command {
 			"server) stays.\n\n" +
 			"Exit codes: 0 OK; 1 WARNING; 2 CRITICAL; 3 UNKNOWN (the engine does not respond, or " +
 			"usage error).",
-		Flags: athenaFlagsWithConfig(longConfigFlag(), // -c is --critical, as in all plugins
+		Flags: athenaFlagsWithConfig(longConfigFlag(), // -c means --critical in Nagios plugins
 			&cli.IntFlag{
 				Name: "warning", Aliases: []string{"w"},
 				Usage: "report WARNING if a farm has more than `N` sick members",
@@ -54,7 +53,7 @@ func monitorCommand() *cli.Command {
 	}
 }
 
-// thresholds are how many members of a farm may be sick.
+// thresholds holds the numbers of unhealthy members that a farm may have before each alert level.
 type thresholds struct{ warning, critical int }
 
 func runMonitor(c *cli.Context) error {
@@ -89,20 +88,20 @@ func runMonitor(c *cli.Context) error {
 	return exitCode(r.worstLevel)
 }
 
-// isMonitorCommand reports whether a command line is one of monitor, all of whose failures are UNKNOWN.
+// isMonitorCommand reports whether args run monitor, which reports all its failures as UNKNOWN.
 func isMonitorCommand(args []string) bool { return len(args) > 1 && args[1] == monitorCommandName }
 
-// reportMonitorError says on w why nothing is known: Nagios reads only that.
+// reportMonitorError prints err as UNKNOWN. w must be standard output, which is all Nagios reads.
 func reportMonitorError(w io.Writer, err error) int {
 	text, _, _ := strings.Cut(strings.TrimSpace(err.Error()), "\n")
 	fmt.Fprintf(w, "BACKHAND UNKNOWN - %s\n", sanitizeNagiosText(text))
 	return nagiosUnknown
 }
 
-// sanitizeNagiosText is a text in which nothing begins performance data.
+// sanitizeNagiosText makes s printable and replaces |, which would start performance data.
 func sanitizeNagiosText(s string) string { return strings.ReplaceAll(sanitizeRemoteText(s), "|", "/") }
 
-// athenaState is what an engine tells of farms and their members.
+// athenaState is the state of all farms and members, as reported by the Athena API.
 type athenaState struct {
 	Farms   []farmState   `json:"farms"`
 	Members []memberState `json:"physicals"`
@@ -125,7 +124,7 @@ type memberState struct {
 	Reason   string `json:"why"`
 }
 
-// fetchState asks for all farms and members at once, so that they are of one moment.
+// fetchState gets all farms and members in one request, so that they are consistent.
 func (e *athenaClient) fetchState(ctx context.Context) (s athenaState, err error) {
 	r, err := e.get(ctx, "status/debug")
 	if err == nil {
@@ -137,22 +136,20 @@ func (e *athenaClient) fetchState(ctx context.Context) (s athenaState, err error
 	return s, err
 }
 
-// monitorReport is what the monitor says.
 type monitorReport struct {
-	worstLevel int // exit code
+	worstLevel int // the Nagios exit code
 	farms      []farmReport
-	problems   []string // of what is sick
+	problems   []string // one output line each
 }
 
-// farmReport counts the members of a farm.
 type farmReport struct {
 	name                                       string
-	members, eligible, unhealthy, outOfService int // away are off, or drain
+	members, eligible, unhealthy, outOfService int // out of service: off or draining
 	disabled                                   bool
 	thresholds                                 thresholds
 }
 
-// buildMonitorReport finds out what is sick in these farms, or in all if none is named.
+// buildMonitorReport evaluates the named farms, or all farms if farmNames is empty.
 func buildMonitorReport(s athenaState, farmNames []string, limit thresholds) (*monitorReport, error) {
 	r := &monitorReport{}
 	var known []string
@@ -174,7 +171,7 @@ func buildMonitorReport(s athenaState, farmNames []string, limit thresholds) (*m
 	return r, nil
 }
 
-// addFarm adds a farm and its members. Nothing of one that is off is sick: operators want it so.
+// addFarm evaluates a farm and its members. A farm that an operator turned off raises no alert.
 func (r *monitorReport) addFarm(f *farmState, members []memberState, limit thresholds) {
 	farm := farmReport{name: f.Name, disabled: f.State == "off", thresholds: limit}
 	var unhealthy []string
@@ -212,7 +209,7 @@ func (r *monitorReport) addFarm(f *farmState, members []memberState, limit thres
 	r.farms = append(r.farms, farm)
 }
 
-// allOutOfService reports whether operators have taken all members of a farm out of service, which is as they want it.
+// allOutOfService reports whether operators have turned off or drained all members of the farm.
 func (farm *farmReport) allOutOfService() bool {
 	return farm.members > 0 && farm.outOfService == farm.members
 }
@@ -224,8 +221,8 @@ func describeOutOfService(members int) string {
 	return fmt.Sprintf("all %d members are off or drain", members)
 }
 
-// describeProblem returns what ails a member that operators want to be there; "" if nothing does. While its farm is down nobody can be
-// chosen, and that says nothing about it.
+// describeProblem describes why an in-service member is unhealthy, or returns "". While its farm is
+// down, no member is eligible, so being ineligible is not a problem of the member.
 func (m *memberState) describeProblem(farmDown bool) string {
 	switch {
 	case m.Health == "down":
@@ -238,7 +235,7 @@ func (m *memberState) describeProblem(farmDown bool) string {
 	return ""
 }
 
-// reasonSuffix returns a reason behind a colon; "" if there is none but the word that was said already, as in "down: disk full".
+// reasonSuffix returns ": reason" without a leading repetition of state, or "" if nothing remains.
 func reasonSuffix(reason, state string) string {
 	if reason = strings.TrimPrefix(reason, state+": "); reason == "" || reason == state {
 		return ""
@@ -246,7 +243,7 @@ func reasonSuffix(reason, state string) string {
 	return ": " + reason
 }
 
-// nagiosLevel is how bad it is that so many members are sick.
+// nagiosLevel compares the number of unhealthy members with the thresholds.
 func (farm *farmReport) nagiosLevel() int {
 	switch {
 	case farm.unhealthy > farm.thresholds.critical:
@@ -257,7 +254,7 @@ func (farm *farmReport) nagiosLevel() int {
 	return nagiosOK
 }
 
-// addProblem notes something that is sick; what the thresholds allow is told and changes nothing.
+// addProblem records a problem. One within the thresholds is listed but does not raise the level.
 func (r *monitorReport) addProblem(level int, line string) {
 	r.worstLevel = max(r.worstLevel, level)
 	word := "tolerated"
@@ -271,7 +268,7 @@ func nagiosLevelName(level int) string {
 	return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[level]
 }
 
-// write prints the report: the first line is what Nagios shows, with performance data behind a bar.
+// write prints the report. The first line has the summary and, after a |, the performance data.
 func (r *monitorReport) write(w io.Writer) {
 	var members, eligible, unhealthy, outOfService, off int
 	var data []string
@@ -302,7 +299,7 @@ func (r *monitorReport) write(w io.Writer) {
 	}
 }
 
-// perfData returns the performance perfData of a farm: 'label'=value;warning;critical;least;most.
+// perfData returns a farm's Nagios performance data: 'label'=value;warning;critical;min;max.
 func (f *farmReport) perfData() []string {
 	name := strings.NewReplacer("'", "_", "=", "_").Replace(sanitizeNagiosText(f.name))
 	return []string{

@@ -12,12 +12,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// supportsEscapeCodes reports whether escape codes may be written to w.
 func supportsEscapeCodes(w io.Writer) bool {
 	return terminalWidth(w) > 0 && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 }
 
-// terminalWidth returns how many columns w shows, or 0 for any number if it is no terminal.
+// terminalWidth returns the number of columns of w, or 0 (unlimited) if it is not a terminal.
 func terminalWidth(w io.Writer) int {
 	width, _ := terminalSize(w)
 	return width
@@ -41,7 +40,7 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// sanitizeRemoteText is what somebody else said, as one line for a terminal, shortened.
+// sanitizeRemoteText truncates untrusted text and makes it safe to print on one terminal line.
 func sanitizeRemoteText(s string) string {
 	if len(s) > maxRemoteTextBytes {
 		s = strings.ToValidUTF8(s[:maxRemoteTextBytes], "") + "..."
@@ -49,7 +48,7 @@ func sanitizeRemoteText(s string) string {
 	return node.Printable(s)
 }
 
-// pluralize returns "1 farm" or "2 farms".
+// pluralize formats a count with its noun, such as "1 farm" or "2 farms".
 func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -47,7 +47,6 @@ func logLevelFlag() cli.Flag {
 	}
 }
 
-// runAgent runs an agent until a signal ends it.
 func runAgent(c *cli.Context, opt agent.Options, purpose config.Option) (err error) {
 	level := new(slog.LevelVar)
 	if name := c.String("log-level"); name == "" {

@@ -22,7 +22,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// How often figures are sent, and for how long the use of the CPUs is measured before the first.
+// The limits of --every, and how long CPU usage is measured before the first push.
 const (
 	minSendInterval   = time.Second
 	maxSendInterval   = time.Hour
@@ -62,15 +62,15 @@ func sendCommand() *cli.Command {
 	}
 }
 
-// statsSender measures and pushes.
+// statsSender collects this host's statistics and pushes them to the Athena API.
 type statsSender struct {
 	name           string
-	argStats       map[string]float64 // on the command line
-	sampler        sampler.Sampler    // nil: nothing is measured
-	command        string             // "": none
-	commandTimeout time.Duration      // of the command
-	verboseOut     io.Writer          // what was pushed; nil: nobody
-	errOut         io.Writer          // what went wrong
+	argStats       map[string]float64 // from NAME=VALUE arguments
+	sampler        sampler.Sampler    // nil with --only
+	command        string             // optional shell command that prints statistics
+	commandTimeout time.Duration
+	verboseOut     io.Writer // receives the pushed statistics; may be nil
+	errOut         io.Writer
 	push           func(ctx context.Context, name string, stats map[string]float64) error
 }
 
@@ -86,7 +86,7 @@ func runSend(c *cli.Context) error {
 	return runInterruptible(c.Context, func(ctx context.Context) error { return s.send(ctx, interval) })
 }
 
-// send pushes once or, with a time, until the context ends.
+// send pushes once if interval is zero, and otherwise periodically until ctx is canceled.
 func (s *statsSender) send(ctx context.Context, interval time.Duration) error {
 	err := s.primeSampler(ctx)
 	if err == nil {
@@ -96,12 +96,11 @@ func (s *statsSender) send(ctx context.Context, interval time.Duration) error {
 		s.pushLoop(ctx, interval)
 	}
 	if interval > 0 && ctx.Err() != nil {
-		return nil // which is how it ends
+		return nil // cancellation is the normal way to stop
 	}
 	return err
 }
 
-// newStatsSender reads the command line.
 func newStatsSender(c *cli.Context) (*statsSender, error) {
 	s := &statsSender{
 		name: c.String("name"), command: c.String("command"), commandTimeout: c.Duration("timeout"), errOut: c.App.ErrWriter,
@@ -135,7 +134,7 @@ func newStatsSender(c *cli.Context) (*statsSender, error) {
 	return s, nil
 }
 
-// pushStats sends statistics of a physical.
+// pushStats sends the statistics of the named physical (static server).
 func (e *athenaClient) pushStats(ctx context.Context, name string, stats map[string]float64) error {
 	_, err := e.post(ctx, "update/phys", struct {
 		Name  string             `json:"h"`
@@ -144,7 +143,7 @@ func (e *athenaClient) pushStats(ctx context.Context, name string, stats map[str
 	return err
 }
 
-// primeSampler takes the first look at the host, so that there is a time of which the use of the CPUs can be told.
+// primeSampler takes a first sample and waits, because CPU usage is measured between two samples.
 func (s *statsSender) primeSampler(ctx context.Context) error {
 	if s.sampler == nil {
 		return nil
@@ -155,7 +154,6 @@ func (s *statsSender) primeSampler(ctx context.Context) error {
 	return sleepContext(ctx, cpuSampleDuration)
 }
 
-// sleepContext waits; with an error if the context ended before.
 func sleepContext(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -167,7 +165,7 @@ func sleepContext(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// pushLoop pushes again and again until the context ends. What goes wrong is said when it begins, and when it ends.
+// pushLoop pushes until ctx is canceled. It reports each new error once, and reports recovery.
 func (s *statsSender) pushLoop(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -192,7 +190,6 @@ func (s *statsSender) pushLoop(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// pushOnce measures and pushes.
 func (s *statsSender) pushOnce(ctx context.Context) error {
 	stats := map[string]float64{}
 	if s.sampler != nil {
@@ -219,7 +216,6 @@ func (s *statsSender) pushOnce(ctx context.Context) error {
 	return nil
 }
 
-// formatStats writes figures for people.
 func formatStats(name string, stats map[string]float64) string {
 	words := []string{node.Printable(name) + ":"}
 	for _, n := range slices.Sorted(maps.Keys(stats)) {
@@ -228,32 +224,31 @@ func formatStats(name string, stats map[string]float64) string {
 	return strings.Join(words, " ")
 }
 
-// Bounds of what a command may print.
 const (
 	maxStats              = node.MaxStats
 	maxCommandOutputBytes = 64 << 10
-	commandWaitDelay      = time.Second // for which what it left running may keep its output open
+	commandWaitDelay      = time.Second // how long background children may keep the output open
 )
 
-// hostStats returns what is pushed of a host, under the names that mod_athena's own examples have for such figures, or else
-// those that nodes have.
+// hostStats returns the measured statistics. Their names follow mod_athena's examples where those
+// have one, and otherwise the statistics of nodes.
 func hostStats(s *node.Stats) map[string]float64 {
 	out := map[string]float64{"load1": s.Load1, "cpu": 1 - s.CPUIdle}
 	if used := s.MemUsed(); !math.IsNaN(used) {
 		out["mem_used"] = used
 	}
 	for name, v := range out {
-		out[name] = math.Round(v*1e4) / 1e4 // more than that is chance
+		out[name] = math.Round(v*1e4) / 1e4 // further digits are noise
 	}
 	return out
 }
 
-// runStatsCommand runs a command and reads what it prints. What it says on standard error goes to warn.
+// runStatsCommand runs a shell command and parses its standard output.
 func runStatsCommand(ctx context.Context, command string, timeout time.Duration, stderr io.Writer) (map[string]float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // what it starts ends with it
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that Cancel also kills its children
 	cmd.Cancel = func() error {
 		if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
 			return err
@@ -282,7 +277,7 @@ func runStatsCommand(ctx context.Context, command string, timeout time.Duration,
 	return stats, nil
 }
 
-// boundedBuffer keeps so many bytes. More are an error to who writes them.
+// boundedBuffer is a buffer whose Write fails if it would exceed limit bytes.
 type boundedBuffer struct {
 	buf        bytes.Buffer
 	limit      int
@@ -300,8 +295,7 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 	return b.buf.Write(p)
 }
 
-// parseStats reads lines of name=value, or of name and value with blanks between them. Empty ones, and such as begin with #, are
-// none.
+// parseStats parses one statistic per line. It skips empty lines and lines that begin with #.
 func parseStats(text string) (map[string]float64, error) {
 	out := map[string]float64{}
 	number := 0
@@ -325,7 +319,7 @@ func parseStats(text string) (map[string]float64, error) {
 	return out, nil
 }
 
-// parseStat reads name=value, or name and value with blanks between them.
+// parseStat parses "name=value" or "name value".
 func parseStat(s string) (name string, value float64, err error) {
 	name, text, ok := strings.Cut(s, "=")
 	if !ok {
@@ -341,14 +335,15 @@ func parseStat(s string) (name string, value float64, err error) {
 			"%d letters, digits, dots, hyphens or underscores",
 			node.MaxStatName)
 	}
-	if text == "" || strings.Trim(text, "0123456789.eE+-") != "" { // ParseFloat reads inf, nan and hexadecimal numbers as well
+	// ParseFloat would accept inf, nan and hex.
+	if text == "" || strings.Trim(text, "0123456789.eE+-") != "" {
 		return "", 0, errInvalidStatValue
 	}
 	value, err = strconv.ParseFloat(text, 64)
 	if err != nil || value < 0 {
 		return "", 0, errInvalidStatValue
 	}
-	return name, math.Abs(value), nil // -0 is 0
+	return name, math.Abs(value), nil // turn -0 into 0
 }
 
 var errInvalidStatValue = errors.New("want a non-negative number as the value, as in queue=17")

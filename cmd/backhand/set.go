@@ -35,7 +35,7 @@ func setCommand() *cli.Command {
 	}
 }
 
-// stateUpdate is what an engine is stateUpdate of one physical or farm, as its interface names it.
+// stateUpdate is the JSON body of an Athena API request that sets the state of a physical or farm.
 type stateUpdate struct {
 	Name   string `json:"h"`
 	State  string `json:"state,omitempty"`
@@ -53,7 +53,7 @@ func runSet(c *cli.Context) error {
 		return err
 	}
 	state := c.Args().Get(1)
-	if !c.Bool("farm") && c.String("engine") == "" { // who names an engine means that, wherever this is run
+	if !c.Bool("farm") && c.String("engine") == "" { // --engine bypasses the local agent
 		if a, self := agentClientForNode(c, update.Name); a != nil {
 			return setNodeState(c, a, state, self)
 		}
@@ -65,7 +65,6 @@ func runSet(c *cli.Context) error {
 	return nil
 }
 
-// parseStateUpdate reads the command line.
 func parseStateUpdate(c *cli.Context) (update stateUpdate, endpoint string, err error) {
 	update, endpoint = stateUpdate{Name: c.Args().First(), Reason: c.String("reason")}, "update/phys"
 	state := c.Args().Get(1)
@@ -89,8 +88,9 @@ func parseStateUpdate(c *cli.Context) (update stateUpdate, endpoint string, err 
 	return update, endpoint, validateReasonFlag(c)
 }
 
-// agentClientForNode returns the client of the agent of this host, if that knows a node of the name and no physical; and whether it is
-// that node itself. nil otherwise; also if no agent answers, as there may be an engine elsewhere.
+// agentClientForNode returns a client for the local agent if name is a node and not a physical;
+// self reports whether it is the local node. Otherwise it returns nil, also if no agent responds,
+// because the Athena API may be on another host.
 func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool) {
 	a, err := agentClientFromFlags(c)
 	if err != nil {
@@ -106,12 +106,11 @@ func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool
 		return a, true
 	}
 	if s, err := a.Command(ctx, agent.Command{Node: name}); err != nil || s.Name != name {
-		return nil, false // by its name alone: an engine takes an address for a physical's
+		return nil, false // match only by name: to the Athena API, an address means a physical
 	}
 	return a, false
 }
 
-// setNodeState drains a node, or ends that.
 func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) error {
 	action := map[string]string{"drain": "drain", "on": "undrain"}[state]
 	name, target, kind := node.Printable(c.Args().First()), c.Args().First(), "a node"

@@ -94,7 +94,7 @@ func setupCommand() *cli.Command {
 				return err
 			}
 			s := &setupWizard{c: c, w: c.App.Writer, configPath: file, startServices: c.Bool("start") || c.Bool("move")}
-			// Nothing is changed before write.
+			// These steps change nothing on the host; only applyChanges and startAndVerify do.
 			for _, step := range []func() error{s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys, s.validateConfig, s.chooseMove} {
 				if err := step(); err != nil {
 					return err
@@ -114,23 +114,23 @@ func setupCommand() *cli.Command {
 
 const defaultOriginURL = "http://127.0.0.1:8080"
 
-// setupWizard is one run of setup.
+// setupWizard holds the state of one run of the setup command.
 type setupWizard struct {
 	c          *cli.Context
 	w          io.Writer
-	input      *bufio.Scanner // nil: nobody is asked
+	input      *bufio.Scanner // nil if not interactive
 	configPath string
 
 	address       setup.InterfaceAddress
-	portOwner     string // the program that has the agent's port
-	hasWebServer  bool   // something looks like a web server
+	portOwner     string // the program that uses the agent's port, if any
+	hasWebServer  bool   // a web server seems to be running
 	config        setup.HostConfig
-	newKeyFile    string               // that are to be written
-	approvedMove  *setup.WebServerMove // that was agreed to
+	newKeyFile    string               // contents of the key file to create, if any
+	approvedMove  *setup.WebServerMove // nil unless the user agreed to the move
 	startServices bool
 }
 
-// chooseKeys takes the keys that are given, or those that are there, or makes one.
+// chooseKeys uses the keys from --keys or the existing key file, or else generates a key.
 func (s *setupWizard) chooseKeys() (err error) {
 	if s.c.Bool("no-keys") {
 		return nil
@@ -153,7 +153,7 @@ func (s *setupWizard) chooseKeys() (err error) {
 	case from == "-":
 		text, err = io.ReadAll(io.LimitReader(s.c.App.Reader, wire.MaxKeyFile+1))
 	default:
-		if _, err = config.ReadKeys(from); err == nil { // which refuses a file that is open to all
+		if _, err = config.ReadKeys(from); err == nil { // rejects a world-readable file
 			text, err = os.ReadFile(from)
 		}
 	}
@@ -172,7 +172,6 @@ func (s *setupWizard) chooseKeys() (err error) {
 	return nil
 }
 
-// validateConfig checks the file before it is written.
 func (s *setupWizard) validateConfig() error {
 	env, err := config.System()
 	if err != nil {
@@ -192,7 +191,7 @@ func (s *setupWizard) validateConfig() error {
 	return err
 }
 
-// chooseMove shows how the agent gets its port, and finds out whether that is to be done now.
+// chooseMove shows how to free the agent's port, and decides whether to move and start now.
 func (s *setupWizard) chooseMove() (err error) {
 	if s.portOwner == "" {
 		if !s.startServices && s.configPath == defaultConfigPath {
@@ -234,7 +233,8 @@ func (s *setupWizard) chooseMove() (err error) {
 	return nil
 }
 
-// applyChanges makes the files, and the move. If that fails they go again, so that setup can be run anew.
+// applyChanges writes the files and moves the web server. On failure it removes the new files, so
+// that setup can be run again.
 func (s *setupWizard) applyChanges() (err error) {
 	var created []string
 	defer func() {
@@ -258,17 +258,18 @@ func (s *setupWizard) applyChanges() (err error) {
 	if s.approvedMove == nil {
 		return nil
 	}
-	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost terminal must not leave it half done
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // finish even if the terminal disconnects
 	return runInterruptible(s.c.Context, func(ctx context.Context) error {
 		if err := s.approvedMove.Run(ctx, s.w, s.configPath, s.config.TOML()); err != nil {
-			fmt.Fprintln(s.c.App.ErrWriter, "backhand: setup:", err) // here, so that it is said after a signal too
+			// Print the error here, because runInterruptible drops it after a signal.
+			fmt.Fprintln(s.c.App.ErrWriter, "backhand: setup:", err)
 			return exitCode(exitError)
 		}
 		return nil
 	})
 }
 
-// startAndVerify starts what is to run, examines it, and says what comes next.
+// startAndVerify starts the services if requested, runs check and doctor, and prints next steps.
 func (s *setupWizard) startAndVerify() error {
 	enable := []string{"enable", "--now", "backhand.service"}
 	if len(s.config.Shared) > 0 {
@@ -307,11 +308,11 @@ func (s *setupWizard) startAndVerify() error {
 	return nil
 }
 
-// printOtherHostCommands prints the commands for the other hosts. No key is in them.
+// printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (s *setupWizard) printOtherHostCommands() {
 	flag := func(name string, values ...string) (text string) {
 		for _, v := range values {
-			text += " --" + name + " " + shellQuote(shellQuote(v)) // for the shell here, and for the one behind ssh
+			text += " --" + name + " " + shellQuote(shellQuote(v)) // local and remote shell
 		}
 		return text
 	}
@@ -346,7 +347,7 @@ func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// checkPreconditions refuses what cannot be, and finds out whether somebody is there to be asked.
+// checkPreconditions validates the flags, and enables prompts if they give the host no role.
 func (s *setupWizard) checkPreconditions() error {
 	c := s.c
 	if _, err := os.Lstat(s.configPath); err == nil && !c.Bool("dry-run") {
@@ -372,7 +373,7 @@ func (s *setupWizard) checkPreconditions() error {
 	return nil
 }
 
-// prompt returns the answer, or the usual one if that is empty; "" if nobody is asked.
+// prompt returns the user's answer, or defaultAnswer if it is empty, or "" if not interactive.
 func (s *setupWizard) prompt(question, defaultAnswer string) (string, error) {
 	if s.input == nil {
 		return "", nil
@@ -384,7 +385,6 @@ func (s *setupWizard) prompt(question, defaultAnswer string) (string, error) {
 	return cmp.Or(strings.TrimSpace(s.input.Text()), defaultAnswer), nil
 }
 
-// confirm asks until the answer is yes or no.
 func (s *setupWizard) confirm(question, defaultAnswer string) (bool, error) {
 	for {
 		switch answer, err := s.prompt(question, defaultAnswer); strings.ToLower(answer) {
@@ -442,7 +442,7 @@ func (s *setupWizard) chooseAddress() error {
 	return nil
 }
 
-// inspectHost says what is on this host.
+// inspectHost detects and prints the host's address, port usage and firewall status.
 func (s *setupWizard) inspectHost() error {
 	printRow := func(label, value string) { fmt.Fprintf(s.w, "  %-10s %s\n", label, value) }
 	fmt.Fprintln(s.w, "This host:")
@@ -502,7 +502,7 @@ func (s *setupWizard) promptForRole() error {
 		return err
 	}
 	w.Balancer, err = s.confirm("Is this host a load balancer?", "yes")
-	// A web server that holds the port still has clients of its own.
+	// A web server that is using the port still has direct clients.
 	if err == nil && serves && !w.Balancer && !w.NoClients && s.portOwner == "" {
 		w.NoClients, err = s.confirm(
 			"Reject clients that bypass the load balancers and their access rules?", "yes")

@@ -13,7 +13,8 @@ import (
 	"backhand/agent"
 )
 
-// runInterruptible runs work that has to clear up when SIGINT or SIGTERM cuts it short. If it fails then, the exit code is the signal's.
+// runInterruptible runs work, and on SIGINT or SIGTERM cancels it and waits for its cleanup. If
+// work then fails, the exit code is 128 plus the signal number.
 func runInterruptible(parent context.Context, work func(context.Context) error) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
@@ -26,7 +27,7 @@ func runInterruptible(parent context.Context, work func(context.Context) error) 
 	case err := <-done:
 		return err
 	case s := <-signals:
-		signal.Stop(signals) // a second one ends the program
+		signal.Stop(signals) // a second signal terminates the process
 		cancel()
 		if <-done == nil {
 			return nil
@@ -35,8 +36,8 @@ func runInterruptible(parent context.Context, work func(context.Context) error) 
 	}
 }
 
-// shutdownContext returns a context that the first SIGTERM or SIGINT ends. The second one ends the program at once, whatever is
-// still to be done. The function it returns ends that.
+// shutdownContext returns a context that the first SIGTERM or SIGINT cancels. A second signal exits
+// the process immediately. The returned function stops the signal handling.
 func shutdownContext(parent context.Context, log *slog.Logger) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
@@ -46,7 +47,7 @@ func shutdownContext(parent context.Context, log *slog.Logger) (context.Context,
 		defer close(ended)
 		for s := range signals {
 			if ctx.Err() != nil {
-				os.Exit(128 + int(s.(syscall.Signal))) // as a shell says it of a program that a signal ended
+				os.Exit(128 + int(s.(syscall.Signal))) // the shell convention for death by signal
 			}
 			log.Info("shutting down gracefully; a second signal stops immediately")
 			cancel()
@@ -60,11 +61,11 @@ func shutdownContext(parent context.Context, log *slog.Logger) (context.Context,
 	}
 }
 
-// agentSignals are the signals that must not end an agent, also while it starts. Each has a channel, so that a reload that takes its time
-// loses no other.
+// agentSignals catches the signals that must not terminate an agent, even during startup. Each has
+// its own channel, so that a slow reload does not cause other signals to be lost.
 type agentSignals struct {
 	reload, reopenLogs chan os.Signal
-	brokenPipe         chan os.Signal // nobody reads our output any more: then writes fail, and requests go on
+	brokenPipe         chan os.Signal // caught so that a closed stdout or stderr is not fatal
 }
 
 func catchSignals() agentSignals {
@@ -82,7 +83,7 @@ func (c agentSignals) stop() {
 	signal.Stop(c.brokenPipe)
 }
 
-// handle reloads on SIGHUP and reopens the log on SIGUSR1, for an agent that is about to run. The function it returns ends that.
+// handle reloads a on SIGHUP and reopens its logs on SIGUSR1, until stop is called.
 func (c agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -37,7 +37,7 @@ func simulateCommand() *cli.Command {
 	}
 }
 
-// rivalList describes the rivals, a line each.
+// rivalList describes the simulator's models of other load balancers, one per line.
 func rivalList() (text string) {
 	for _, r := range sim.Rivals() {
 		text += fmt.Sprintf("  %-13s %s\n", r.Name, r.Doc)
@@ -78,7 +78,7 @@ func runSimulate(c *cli.Context) error {
 	return report.WriteTable(c.App.Writer)
 }
 
-// readFileLimited reads a file of at most so many bytes, and one more so that it can be seen that there are more.
+// readFileLimited reads a file, and returns an error if it is larger than limit bytes.
 func readFileLimited(name string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -92,10 +92,9 @@ func readFileLimited(name string, limit int64) ([]byte, error) {
 	return text, err
 }
 
-// progressInterval is how often the share that is done is drawn anew.
 const progressInterval = 200 * time.Millisecond
 
-// newProgressPrinter returns who draws on w how much is done, and who wipes it away; if w is no terminal, nobody does.
+// newProgressPrinter returns functions that draw and erase a progress line, if w is a terminal.
 func newProgressPrinter(w io.Writer) (report func(fraction float64), done func()) {
 	if !supportsEscapeCodes(w) {
 		return nil, func() {}

@@ -40,16 +40,16 @@ func statusCommand() *cli.Command {
 	}
 }
 
-// statusViewer is what is done with the views of an agent.
+// statusViewer fetches an agent's status view and displays it, once or repeatedly.
 type statusViewer struct {
 	show    func(status.View) error
-	onError func(since time.Time, why error) // nil: an agent that does not answer ends the command
+	onError func(since time.Time, err error) // if nil, a failed refresh ends the command
 }
 
-// refreshTimeout is how long a screen waits for its agent, which it asks a second after the last news.
+// refreshTimeout limits each refresh after the first in full-screen mode.
 const refreshTimeout = 2 * time.Second
 
-// run shows the view of the agent that is meant: once, or every second until a signal comes.
+// run shows the local agent's status once or, with watch, every second until interrupted.
 func (s statusViewer) run(c *cli.Context, watch bool) error {
 	agent, err := agentClientFromFlags(c)
 	if err != nil {
@@ -68,7 +68,7 @@ func (s statusViewer) run(c *cli.Context, watch bool) error {
 func (s statusViewer) watch(ctx context.Context, view func(context.Context) (status.View, error)) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	var last time.Time // news
+	var last time.Time // time of the last successful refresh
 	for {
 		tolerateErrors := s.onError != nil && !last.IsZero()
 		requestCtx, cancel := ctx, func() {}
@@ -97,12 +97,13 @@ func (s statusViewer) watch(ctx context.Context, view func(context.Context) (sta
 	}
 }
 
-// newScreenViewer draws over what a terminal shows. Like the page, it does not leave a verdict standing when its agent is gone.
+// newScreenViewer returns a viewer that redraws the terminal. Like the status page, it replaces the
+// stale status with an error when the agent stops responding.
 func newScreenViewer(w io.Writer) statusViewer {
-	const wipe = "\x1b[H\x1b[2J" // home, clear
+	const wipe = "\x1b[H\x1b[2J" // move the cursor home and clear the screen
 	return statusViewer{
 		show: func(v status.View) error {
-			b := bytes.NewBufferString(wipe) // in one piece, or it flickers
+			b := bytes.NewBufferString(wipe) // a single write avoids flicker
 			width, height := terminalSize(w)
 			if err := v.WriteWatch(b, width, height); err != nil {
 				return err

@@ -8,10 +8,10 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// packaged is the version of a package; the linker sets it.
+// packaged is the version of a release package. contrib/package/build sets it with -ldflags -X.
 var packaged string
 
-// version is that of the build: a tag if it was made from one.
+// version returns the package version, or else the module version from the build information.
 func version() string {
 	if packaged != "" {
 		return packaged

@@ -29,7 +29,7 @@ const (
 		"traceenable proxypassinherit"
 )
 
-// apacheCanDeny reports whether a directive is an access rule or can hide one.
+// apacheCanDeny reports whether d is an access rule or may contain one, as an include may.
 func apacheCanDeny(d *directive) bool {
 	return restrictsAccess(d) || d.matches("include* secruleengine/on secfilterengine/on authmerging "+
 		"allowmethods proxyblock wsgiaccessscript fcgidaccesschecker sslocspenable "+
@@ -50,12 +50,12 @@ func grantsAll(d *directive) bool {
 	return d.matches("require/all") && strings.EqualFold(d.arg(1), "granted")
 }
 
-// apacheConverter is the conversion of the main server, or of a virtual host.
+// apacheConverter converts Apache's main server or one virtual host.
 type apacheConverter struct {
 	*converter
 	server           scope
 	sections         []apacheSection
-	combinationsLeft int // rules that may still be made for combinations of patterns
+	combinationsLeft int // remaining budget; see maxCombinations
 }
 
 func convertApache(c *converter, top *directive) {
@@ -69,7 +69,7 @@ func convertApache(c *converter, top *directive) {
 			d.addNote(NotConverted, reasonInvalidAddress)
 		}
 	}
-	isMainConfig := listenAddrs != nil // else it is a file of sites-enabled, or a piece of one
+	isMainConfig := listenAddrs != nil // otherwise a sites-enabled file or a fragment
 	if !isMainConfig && (hosts == nil || slices.ContainsFunc(hosts, isStatusOnlyVirtualHost)) {
 		listenAddrs = append(listenAddrs, netip.AddrPortFrom(netip.Addr{}, 80))
 		c.getOrAddListener(listenAddrs[0], nil)
@@ -98,7 +98,7 @@ func convertApache(c *converter, top *directive) {
 	}
 }
 
-// isStatusOnlyVirtualHost reports whether a virtual host is there for mod_backhand's page alone.
+// isStatusOnlyVirtualHost reports whether d only serves mod_backhand's status page.
 func isStatusOnlyVirtualHost(d *directive) bool {
 	return d.contains("sethandler/backhand-handler") && !d.contains("servername backhand* proxypass* redirect* rewriterule")
 }
@@ -121,7 +121,7 @@ func (c *converter) parseVirtualHost(d *directive, listenAddrs []netip.AddrPort,
 			c.getOrAddListener(at, d)
 			st.addresses = append(st.addresses, siteAddress{addr: at, source: d})
 		}
-		if !ok && d.containsFunc(apacheCanDeny) { // its requests go to another site
+		if !ok && d.containsFunc(apacheCanDeny) { // its requests would go to another site
 			d.requireFailClosed(reasonInvalidAddress + ", or *")
 		} else if len(st.addresses) == before {
 			d.addNote(NotConverted, reasonInvalidAddress+" that has a Listen")
@@ -201,7 +201,7 @@ func (a *apacheConverter) convertTLS(t *table, on *directive) {
 	}
 }
 
-// convertClusterSettings reads what mod_backhand is told of the network.
+// convertClusterSettings converts mod_backhand's network and status page directives.
 func (c *converter) convertClusterSettings(s scope, listenAddrs []netip.AddrPort) {
 	port := uint16(80)
 	if len(listenAddrs) > 0 && !slices.ContainsFunc(listenAddrs, func(at netip.AddrPort) bool { return at.Port() == 80 }) {
@@ -235,7 +235,8 @@ func (c *converter) convertClusterSettings(s scope, listenAddrs []netip.AddrPort
 func (c *converter) convertStatusPage(d, handler *directive, accepts []*directive) {
 	t, r := c.getOrAddTable("[status]"), newRule(matchAll)
 	t.set("path", tomlString(strings.TrimSuffix(d.arg(0), "/")+"/"), d, handler)
-	d.containsFunc(func(d *directive) bool { d.denyChecked = true; return false }) // status.allow is never open
+	// status.allow denies by default.
+	d.containsFunc(func(d *directive) bool { d.denyChecked = true; return false })
 	if (&apacheConverter{converter: c}).convertAccessControl(scope{d}, r); !r.deniesAll {
 		t.sources = r.sources
 		for _, e := range r.entries {
@@ -252,7 +253,7 @@ func (c *converter) convertStatusPage(d, handler *directive, accepts []*directiv
 	scope{d}.findEffective("backhand").setDefaultNote(NotNeeded, "the status page is never balanced")
 }
 
-// convertApacheGlobals are those of which there is one for all sites.
+// convertApacheGlobals converts the directives whose equivalents apply to all sites.
 func (c *converter) convertApacheGlobals(s scope) {
 	for _, d := range s.findAll("keepalivetimeout") {
 		c.getOrAddTable("[proxy]").set("idle", tomlDuration(d.arg(0), time.Second), d)
@@ -281,7 +282,8 @@ func (c *converter) convertApacheGlobals(s scope) {
 	}
 }
 
-// farmForURL returns that of a balancer, of mod_athena, or of one server, and the path of the URL; nil if there is none.
+// farmForURL returns the farm for a ProxyPass URL, which names a balancer, a mod_athena farm or a
+// single server, and the URL's host and path. The farm is nil if the URL is not supported.
 func (a *apacheConverter) farmForURL(url string, pass *directive) (_ *farm, host, path string) {
 	socket, inner, isUnix := strings.Cut(url, "|")
 	if isUnix {
@@ -345,7 +347,7 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 	return f
 }
 
-// reportUnknownOptions lists the others that a directive has.
+// reportUnknownOptions adds a note for each name=value option of d that is not in known.
 func reportUnknownOptions(d *directive, known string) {
 	for _, option := range d.args {
 		if name, _, is := strings.Cut(option, "="); is && !slices.Contains(strings.Fields(known), strings.ToLower(name)) {

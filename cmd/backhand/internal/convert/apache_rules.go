@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// convertAccessControl says who is let in.
+// convertAccessControl applies the address, password and client certificate checks in s to r.
 func (a *apacheConverter) convertAccessControl(s scope, r *rule) {
 	a.convertRequire(s, r)
 	convertOrderAllowDeny(s.findInnermost("order allow deny"), r)
@@ -27,7 +27,7 @@ func (a *apacheConverter) convertAccessControl(s scope, r *rule) {
 
 const reasonOneAllowList = "a route has one list of networks: put their intersection in allow"
 
-// convertRequire reads those of Apache 2.4, of which one must hold, or all in <RequireAll>.
+// convertRequire converts Apache 2.4's Require. One match grants access, except in <RequireAll>.
 func (a *apacheConverter) convertRequire(s scope, r *rule) {
 	list, all := s.findInnermost("require <require*"), false
 	if len(list) == 1 && list[0].matches("<requireany <requireall") {
@@ -59,7 +59,7 @@ func (a *apacheConverter) convertRequire(s scope, r *rule) {
 	}
 }
 
-// convertOrderAllowDeny reads Order, Allow and Deny of Apache 1.3 to 2.2.
+// convertOrderAllowDeny converts the access control directives of Apache 1.3 to 2.2.
 func convertOrderAllowDeny(list []*directive, r *rule) {
 	in := &directive{children: list}
 	allows, denies := in.findAll("allow"), in.findAll("deny")
@@ -83,7 +83,7 @@ func convertOrderAllowDeny(list []*directive, r *rule) {
 	}
 }
 
-// allowNetworks reads networks as Apache writes them: 10.1, 10.1.0.0/255.255.0.0, 10.1.0.0/16.
+// allowNetworks adds networks to r's allow list. It accepts 10.1, 10.1.0.0/255.255.0.0 and CIDR.
 func allowNetworks(r *rule, d *directive, networks []string) {
 	if len(networks) == 0 {
 		r.failClosed(d, "it names no network: set allow in the route")
@@ -108,7 +108,7 @@ const redirectDirectives = "redirect redirectpermanent redirecttemp"
 
 var redirectStatus = map[string]string{"permanent": "301", "temp": "302", "seeother": "303", "gone": "410"}
 
-// parseRedirect reads "[status] path URL".
+// parseRedirect parses the arguments "[status] path URL".
 func parseRedirect(d *directive) (status, old, url string) {
 	if first := strings.ToLower(d.arg(0)); redirectStatus[first] != "" || tomlNumber(first) == first {
 		return cmp.Or(redirectStatus[first], first), d.arg(1), d.arg(2)
@@ -116,7 +116,8 @@ func parseRedirect(d *directive) (status, old, url string) {
 	return cmp.Or(redirectStatus[strings.TrimPrefix(d.name, "redirect")], "302"), d.arg(0), d.arg(1)
 }
 
-// applyRedirect reports whether a Redirect takes the requests of the rule. Those of a virtual host go first.
+// applyRedirect applies the first Redirect that matches r, and reports whether there is one. A
+// virtual host's directives take precedence over the main server's.
 func (a *apacheConverter) applyRedirect(r *rule) bool {
 	for _, in := range slices.Backward(a.server) {
 		for _, d := range in.findAll(redirectDirectives) {
@@ -156,7 +157,7 @@ func translateApacheVariables(s string) (string, bool) {
 	})
 }
 
-// parseRewriteFlags reads those of mod_rewrite, by their short names.
+// parseRewriteFlags returns the mod_rewrite flags of d, keyed by their short names.
 func parseRewriteFlags(d *directive) map[string]string {
 	flags := map[string]string{}
 	for f := range strings.SplitSeq(strings.ToLower(strings.Trim(d.arg(2), "[]")), ",") {
@@ -166,7 +167,7 @@ func parseRewriteFlags(d *directive) map[string]string {
 	return flags
 }
 
-// rewriteRules returns the rules for those of mod_rewrite that redirect or refuse, and for RedirectMatch.
+// rewriteRules converts RedirectMatch and each RewriteRule that redirects or denies requests.
 func (a *apacheConverter) rewriteRules() (rules []*rule) {
 	rest := matchAll
 	var conditions, passed []*directive
@@ -240,7 +241,8 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 			found[0].condition = when
 			found[0].set("answer", status)
 		} else if found = regexpRedirectRules(matchAll, pattern, url, status, false, d); found == nil {
-			d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""} // it never applies to proxied requests
+			// A RedirectMatch never applies to proxied requests.
+			d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""}
 		}
 		if add(d, []*directive{d}, found...); found != nil && a.server.findAll("proxypass") != nil {
 			d.addNote(Approximated, "it also applies to the paths of ProxyPass")
@@ -265,8 +267,8 @@ func (a *apacheConverter) rewriteScope() scope {
 	return scope{own, a.server[0]}
 }
 
-// convertRewriteConds returns the condition for a list of RewriteCond. If one has no equivalent, it
-// returns false and a condition that holds at least whenever the list does.
+// convertRewriteConds combines a list of RewriteCond into one condition. If one has no equivalent,
+// exact is false and the condition matches a superset of the requests.
 func convertRewriteConds(conditions []*directive) (_ string, exact bool) {
 	var all, alternatives []string
 	exact = true

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// apacheSection is a <Directory>, <Files>, <Proxy> or <Location>, by the requests that it is for.
+// apacheSection is a <Directory>, <Files>, <Proxy> or <Location> and the requests it applies to.
 type apacheSection struct {
 	match
 	*directive
-	mergeRank int // in which Apache merges them: directories by their length, files, proxies, locations
+	mergeRank int // Apache's merge order: directories by length, files, proxies, locations
 }
 
 const (
@@ -23,10 +23,11 @@ const (
 	rankLocation
 )
 
-// maxCombinations limits the rules for the patterns that can match below one path.
+// maxCombinations limits the rules generated for overlapping pattern sections under one path.
 const maxCombinations = 200
 
-// pathRules returns a rule for each path at which something changes, the longest first, and before each those for patterns.
+// pathRules returns a rule for each path named by a section, ProxyPass or Redirect, longest path
+// first. Each is preceded by the rules for the pattern sections that can match under that path.
 func (a *apacheConverter) pathRules() (rules []*rule) {
 	a.readSections()
 	points := []string{"/"}
@@ -55,8 +56,8 @@ func (a *apacheConverter) pathRules() (rules []*rule) {
 	return rules
 }
 
-// markUnusedProxySections marks the <Proxy> sections that match no converted ProxyPass, so that their
-// access rules close nothing.
+// markUnusedProxySections marks the <Proxy> sections that match no converted ProxyPass, so that
+// their access rules do not fail closed.
 func (a *apacheConverter) markUnusedProxySections() {
 	for _, d := range a.server.findAll("<proxy") {
 		if !d.isContainer && d.notes == nil {
@@ -68,9 +69,9 @@ func (a *apacheConverter) markUnusedProxySections() {
 	}
 }
 
-// combineSections returns the rules for the requests of m. The sections from index decided on apply to all
-// of them. Of the others, each one with a pattern may or may not apply, and gets rules of its own
-// unless later sections override it.
+// combineSections returns the rules for the requests of m. sections[decided:] apply to all of them.
+// Each earlier section with a pattern may or may not apply, so it gets its own rules unless later
+// sections override it.
 func (a *apacheConverter) combineSections(m match, t proxyTarget, sections []apacheSection, decided int) (rules []*rule) {
 	var certain []apacheSection
 	for i, s := range sections {
@@ -99,7 +100,7 @@ func (a *apacheConverter) combineSections(m match, t proxyTarget, sections []apa
 	return append(rules, base)
 }
 
-// sameAs reports whether two rules do the same, now and after the final pass.
+// sameAs reports whether r and o have the same effect, both now and after failClosedScopes.
 func (r *rule) sameAs(o *rule) bool {
 	pending := func(block *directive) bool {
 		return !slices.Contains(r.scope, block) && slices.ContainsFunc(block.children, func(d *directive) bool {
@@ -110,7 +111,7 @@ func (r *rule) sameAs(o *rule) bool {
 		func(a, b *tableEntry) bool { return a.key == b.key && a.value == b.value })
 }
 
-// isOverridden reports whether a section makes no difference to requests that match the later ones.
+// isOverridden reports whether s has no effect on requests that also match the later sections.
 func isOverridden(s apacheSection, later []apacheSection, proxied bool) bool {
 	var after scope
 	for _, l := range later {
@@ -170,8 +171,8 @@ func (a *apacheConverter) readSections() {
 	slices.SortStableFunc(a.sections, func(a, b apacheSection) int { return a.mergeRank - b.mergeRank })
 }
 
-// newSection returns a section whose requests are known. Its access rules are then either
-// converted or closed by guard, or have no effect.
+// newSection returns the section for d, which applies to the requests of m. Its access rules have
+// no effect unless convertAccessControl later converts them or makes them fail closed.
 func newSection(m match, d *directive, rank int) apacheSection {
 	d.isContainer, d.appliesTo = true, matchAll.and(m.condition)
 	if m.condition == "" && m.path != "/" {
@@ -194,7 +195,7 @@ func newSection(m match, d *directive, rank int) apacheSection {
 	return apacheSection{m, d, rank}
 }
 
-// directoryURLPaths returns the paths below which the files of a <Directory> are.
+// directoryURLPaths returns the URL paths under which the files of a <Directory> are served.
 func (a *apacheConverter) directoryURLPaths(d *directive) (out []string) {
 	if d.name != "<directory" || strings.ContainsAny(d.arg(0), "~*?[") {
 		return nil
@@ -223,17 +224,17 @@ func (a *apacheConverter) directoryURLPaths(d *directive) (out []string) {
 	return out
 }
 
-// addPatternSection adds a section that goes by one.
+// addPatternSection adds a section whose argument is a glob or a regular expression.
 func (a *apacheConverter) addPatternSection(d *directive, at string, rank int) {
 	pattern := d.arg(len(d.args) - 1)
 	switch glob := strings.NewReplacer(`\*`, "[^/]*", `\?`, "[^/]", `\[!`, "[^", `\[`, "[", `\]`, "]", `\|`, "|").Replace(regexp.QuoteMeta(pattern)); {
 	case d.matches("*match */~"):
-	case strings.Contains(pattern, "|"): // as guides to mod_backhand have it: <Files .php|.asp>
+	case strings.Contains(pattern, "|"): // mod_backhand's guides write <Files .php|.asp>
 		pattern = "(" + glob + ")$"
 	default:
 		pattern = "^" + glob + "$"
 	}
-	if rank == rankFiles { // a script's name may stand anywhere in the path
+	if rank == rankFiles { // a script name can be any segment of the path
 		pattern = strings.NewReplacer("[^", "[^", `\^`, `\^`, `\$`, `\$`, "^", "/", "$", "(/|$)").Replace(pattern)
 	}
 	m := matchRegexpSuperset(pattern, false)
@@ -245,11 +246,11 @@ func (a *apacheConverter) addPatternSection(d *directive, at string, rank int) {
 	}
 }
 
-// proxyTarget is the ProxyPass for a path.
+// proxyTarget describes the ProxyPass that applies to a path.
 type proxyTarget struct {
 	proxyPass   *directive
 	prefix, url string
-	farm        *farm // nil if the web server keeps the request
+	farm        *farm // nil if the request is not proxied
 	host, path  string
 }
 
@@ -258,7 +259,7 @@ func (a *apacheConverter) proxyTargetFor(p string) (t proxyTarget) {
 	if server.findEffective("proxypassinherit").matches("*/off") {
 		server = server[len(server)-1:]
 	}
-	for _, d := range slices.Backward(server.findAll("proxypass")) { // the first counts
+	for _, d := range slices.Backward(server.findAll("proxypass")) { // the first match wins
 		if strings.HasPrefix(d.arg(0), "/") && coversPath(d.arg(0), p) {
 			t = proxyTarget{proxyPass: d, prefix: d.arg(0), url: d.arg(1)}
 		}
@@ -277,7 +278,7 @@ func (a *apacheConverter) proxyTargetFor(p string) (t proxyTarget) {
 	return t
 }
 
-// buildRule returns the buildRule for requests to which exactly these sections apply.
+// buildRule returns the rule for the requests to which exactly these sections apply.
 func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSection) *rule {
 	r := newRule(m)
 	r.scope = a.server
@@ -315,7 +316,7 @@ func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSec
 	return r
 }
 
-// proxySections returns the <Proxy> sections for the URLs to which a ProxyPass leads.
+// proxySections returns the <Proxy> sections that match the target URL of a ProxyPass.
 func (a *apacheConverter) proxySections(t proxyTarget) (sections []apacheSection) {
 	for _, d := range a.server.findAll("<proxy <proxymatch") {
 		prefix := strings.TrimSuffix(d.arg(0), "*")
@@ -323,7 +324,7 @@ func (a *apacheConverter) proxySections(t proxyTarget) (sections []apacheSection
 		switch {
 		case d.matches("*match */~") || strings.ContainsAny(prefix, "*?[$") || prefix != "" && strings.Contains(t.url, "|"):
 			d.addNote(NotConverted, "routes match the path that the client requests: use <Location>")
-			d.setDefaultNote("", "") // another site may have dismissed it
+			d.setDefaultNote("", "") // another site may have marked it as unused
 		case strings.HasPrefix(t.url, prefix):
 			sections = append(sections, newSection(matchAll, d, rankProxy))
 		case narrower:
@@ -334,7 +335,7 @@ func (a *apacheConverter) proxySections(t proxyTarget) (sections []apacheSection
 	return sections
 }
 
-// convertBackhandChain leads to the cluster by the chain of mod_backhand, or to this host's web server.
+// convertBackhandChain forwards r to the cluster with mod_backhand's chain, or to the local server.
 func (a *apacheConverter) convertBackhandChain(r *rule, s scope) {
 	steps := s.findInnermost("backhand backhandfromso")
 	if steps == nil && a.findTable("[gossip]") == nil {
@@ -362,7 +363,7 @@ func (a *apacheConverter) convertBackhandChain(r *rule, s scope) {
 	}
 }
 
-// convertProxySettings adds what else is said of requests that ProxyPass takes.
+// convertProxySettings converts the headers, limits and access rules of proxied requests.
 func (a *apacheConverter) convertProxySettings(r *rule, s scope, pass *directive, host string) {
 	reportUnknownOptions(pass, "timeout retry keepalive upgrade lbmethod stickysession")
 	switch {

@@ -1,13 +1,12 @@
-// Package convert makes a file for backhand of an httpd.conf, an nginx.conf or an haproxy.cfg.
+// Package convert translates an Apache, nginx or HAProxy configuration into a backhand one.
 //
-//	source.go, syntax.go                      the three syntaxes, read into one tree of directives
-//	apache*.go, nginx*.go, haproxy*.go        what each program means by them, as sites, farms and listeners
-//	site.go, rule.go, farm.go                 those as tables: rules of which the first that matches counts become routes
-//	table.go, check.go                        the text, from which goes what an agent would not take
-//	closure.go, reasons.go                    the final pass, and why directives are not converted
+// It parses the source into a tree of directives, from which a converter for each format builds
+// sites, farms and listeners. A site has a list of rules, where the first match wins. The rules
+// become routes, and the resulting TOML is validated with the agent's own parser.
 //
-// No directive is dropped silently: it appears beside a line of the result or in the list of
-// remarks. A directive that could deny a request and is not converted closes its scope with 403.
+// No directive is dropped silently: it appears next to a line of the result or in the list of
+// remarks. An unconverted directive that could deny requests fails closed: all requests in its
+// scope get 403, and the scope is said to be closed.
 package convert
 
 import (
@@ -19,16 +18,16 @@ import (
 	"strings"
 )
 
-// Options are what the file does not say.
+// Options configures a conversion.
 type Options struct {
-	Format string // "apache", "nginx" or "haproxy"; "": as the text looks
-	Origin string // URL at which this host's web server will be; "": the first port of loopback from 8080 on that the file leaves free
+	Format string // "apache", "nginx" or "haproxy"; detected if empty
+	Origin string // new URL of the local web server; default: first unused loopback port from 8080
 }
 
-// RemarkKind is what became of a directive that is not simply said.
+// RemarkKind is the outcome for a directive that has no exact equivalent.
 type RemarkKind string
 
-// The kinds, the gravest first.
+// The kinds of remarks, most severe first.
 const (
 	NotConverted    RemarkKind = "not converted"
 	Approximated    RemarkKind = "converted with a difference"
@@ -38,15 +37,15 @@ const (
 
 var kindsBySeverity = []RemarkKind{NotConverted, Approximated, LeftToWebServer, NotNeeded}
 
-// Remark is an entry of the list. Its texts are printable.
+// Remark reports a directive that was not converted exactly. Its strings are safe to print.
 type Remark struct {
 	Kind   RemarkKind `json:"kind"`
 	File   string     `json:"file"`
 	Line   int        `json:"line"`
 	Text   string     `json:"text"`
 	Reason string     `json:"why,omitempty"`
-	// ClosedScope names the scope that answers 403 because the directive could deny requests and is not
-	// converted. Such remarks are of kind Lost and come first.
+	// ClosedScope names the scope that responds with 403 because the directive could deny requests.
+	// Such remarks are of kind NotConverted and are listed first.
 	ClosedScope string `json:"closed,omitempty"`
 }
 
@@ -58,7 +57,7 @@ func (r Remark) Heading() string {
 	return string(r.Kind)
 }
 
-// String returns it as one line, without its kind.
+// String formats the remark as one line, without its kind.
 func (r Remark) String() string {
 	s := strings.TrimSuffix(fmt.Sprintf("%s:%d: %s -- %s", r.File, r.Line, r.Text, r.Reason), " -- ")
 	if r.ClosedScope != "" {
@@ -74,25 +73,25 @@ func (r Remark) sortOrder() int {
 	return slices.Index(kindsBySeverity, r.Kind)
 }
 
-// Result is the new file, and the list that also stands at its end.
+// Result holds the converted configuration and the remarks, which are also appended to the TOML.
 type Result struct {
 	Format  string   `json:"from"`
 	TOML    string   `json:"toml"`
-	Origin  string   `json:"origin,omitempty"` // to which the web server of this host must move; "": it is not needed
+	Origin  string   `json:"origin,omitempty"` // new URL of the local web server, if it is needed
 	Remarks []Remark `json:"remarks"`
 }
 
-// dialect is one of the programs.
+// dialect describes one source format.
 type dialect struct {
 	parse   func(file, text string) ([]*directive, error)
 	convert func(*converter, *directive)
 	canDeny func(*directive) bool // reports whether the directive is an access rule
 	reasons []unsupportedReason
 
-	// Patterns of directives, separated by spaces.
+	// Directive patterns, in the syntax of directive.matches.
 	redirectDirectives string // redirect a request or change its path
 	localDirectives    string // affect only requests that the web server serves itself
-	filterDirectives   string // are carried out by the web server, also for proxied requests
+	filterDirectives   string // run in the web server, and also affect proxied requests
 	ignoredDirectives  string
 }
 
@@ -108,25 +107,26 @@ var dialects = map[string]dialect{
 	"haproxy": {parseHAProxy, convertHAProxy, haproxyCanDeny, haproxyReasons, "", "", "", haproxyIgnoredDirectives},
 }
 
-// converter is one conversion.
+// converter holds the format-independent state of one conversion.
 type converter struct {
 	Options
 	dialect           dialect
-	baseDir           string   // of which relative paths are
-	includeDirs       []string // where the relative includes of a site file are tried, after dir
+	baseDir           string   // base of relative paths
+	includeDirs       []string // searched after baseDir for a site file's relative includes
 	rootGuessed       bool     // the main configuration file was not found
 	glob              func(pattern string) ([]string, error)
-	includedFileCount int               // that were included
-	apacheModules     []string          // that Apache loads
-	apacheDefines     map[string]string // by its Define
+	includedFileCount int
+	apacheModules     []string          // from LoadModule
+	apacheDefines     map[string]string // from Define
 	tables            []*table
 	sites             []*site
 	farms             map[string]*farm
 	listeners         map[netip.AddrPort]*table
-	routeBytes        int // of the conditions that keep rules in order
+	routeBytes        int // minimum size of the routes so far; limited to config.MaxSize
 }
 
-// Convert converts the text of a file, and reads the files that it includes. An error means that it cannot be read at all.
+// Convert converts text, the contents of file, and the files that it includes. Unsupported
+// directives are reported as remarks, not as errors.
 func Convert(file string, text []byte, opt Options) (*Result, error) {
 	return (&converter{Options: opt, glob: filepath.Glob}).run(file, text)
 }
@@ -167,8 +167,8 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	return r, nil
 }
 
-// finalizeRoutes closes the scopes of unconverted access rules and writes the routes. It repeats until an
-// agent accepts the result, because a rejected setting can close another scope.
+// finalizeRoutes closes the scopes of unconverted access rules and generates the routes. It repeats
+// until the result is valid, because dropping an invalid setting can close another scope.
 func (c *converter) finalizeRoutes(top *directive) error {
 	for _, r := range c.allRules() {
 		for _, block := range r.scope {
@@ -188,7 +188,7 @@ func (c *converter) finalizeRoutes(top *directive) error {
 	return errors.New("too many converted settings are invalid: convert fewer sites at once")
 }
 
-// usesPort reports whether a directive listens at a port of loopback, or sends something there.
+// usesPort reports whether d listens on port, or refers to it on the loopback address.
 func usesPort(d *directive, port int) bool {
 	if d.name == "listen" || d.name == "bind" {
 		return strings.Contains(d.text, fmt.Sprint(port))
@@ -196,7 +196,7 @@ func usesPort(d *directive, port int) bool {
 	return strings.Contains(d.text, fmt.Sprint("127.0.0.1:", port)) || strings.Contains(d.text, fmt.Sprint("localhost:", port))
 }
 
-// collectRemarks adds the remarks about directives, and one for each that nobody has seen to.
+// collectRemarks adds the notes of all directives to r, with a default for unhandled directives.
 func (c *converter) collectRemarks(block []*directive, inOutput map[*directive]bool, r *Result) {
 	for _, d := range block {
 		switch dialect := c.dialect; {

@@ -9,36 +9,36 @@ import (
 	"backhand/gossip/node"
 )
 
-// MaxFileSize is the most bytes that a file may have.
+// MaxFileSize is the maximum size of a source file, in bytes.
 const MaxFileSize = 4 << 20
 
 const (
 	maxIncludedFiles    = 2000
-	maxValidationRounds = 200 // of withdrawing settings that an agent rejects
-	maxNestingDepth     = 32  // of blocks, and of files that include others
+	maxValidationRounds = 200 // passes that drop invalid settings
+	maxNestingDepth     = 32  // applies to both blocks and includes
 )
 
-// directive is one statement of the source. Its methods take nil for one that is not there.
+// directive is one statement or block of the source. Its query methods accept a nil receiver.
 type directive struct {
-	name     string // in lower case; that of a section of Apache begins with <
+	name     string // in lower case; Apache section names begin with <
 	args     []string
 	children []*directive
 	file     string
 	line     int
-	text     string // as it is shown
+	text     string // source text for display, with passwords removed
 
 	notes       []conversionNote
-	defaultNote conversionNote // what is said of it if nothing else is
-	isContainer bool           // it only holds others
+	defaultNote conversionNote // reported if the directive is not converted and has no notes
+	isContainer bool           // it only groups other directives, and needs no remark
 
 	parent         *directive
 	order          int    // position in the configuration, with includes expanded
-	appliesTo      match  // a condition that holds for all requests to which it applies
+	appliesTo      match  // a superset of the requests that the directive affects
 	hasRules       bool   // it is a block in the scope of some rule
 	converted      bool   // a rule or a table was made from it
-	mustFailClosed bool   // see fail
-	denyChecked    bool   // the final pass has dealt with it
-	closedScope    string // the scope that answers 403 on its account
+	mustFailClosed bool   // set by requireFailClosed
+	denyChecked    bool   // failClosedScopes has handled it or must skip it
+	closedScope    string // describes the scope that gets 403 because of this directive
 }
 
 // linkChildren sets the parent and the order of all directives inside d.
@@ -55,7 +55,6 @@ func (d *directive) isInside(patterns string) bool {
 	return d != nil && (d.matches(patterns) || d.parent.isInside(patterns))
 }
 
-// notConvertedReason returns the first recorded reason why d is not converted, or "".
 func (d *directive) notConvertedReason() string {
 	if i := slices.IndexFunc(d.notes, func(n conversionNote) bool { return n.kind == NotConverted }); i >= 0 {
 		return d.notes[i].reason
@@ -71,7 +70,8 @@ type conversionNote struct {
 var passwordPattern = regexp.MustCompile(`(^stats auth|password) +\S.*`)
 
 func newDirective(file string, line int, text string, words []string) *directive {
-	text = passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...") // the result may be read by all
+	// Remove passwords, because the result may be world-readable.
+	text = passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...")
 	return &directive{name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line, text: node.Printable(text)}
 }
 
@@ -81,12 +81,12 @@ func (d *directive) addNote(kind RemarkKind, reason string) {
 	}
 }
 
-// setDefaultNote says what holds of it, and of all in it, unless they stand in the result or have a note.
+// setDefaultNote sets the default note of d and all its descendants.
 func (d *directive) setDefaultNote(kind RemarkKind, reason string) {
 	d.containsFunc(func(d *directive) bool { d.defaultNote = conversionNote{kind, reason}; return false })
 }
 
-// arg returns an argument, or "".
+// arg returns the i-th argument, or "" if there is none.
 func (d *directive) arg(i int) string {
 	if rest := d.argsFrom(i); len(rest) > 0 {
 		return rest[0]
@@ -94,7 +94,7 @@ func (d *directive) arg(i int) string {
 	return ""
 }
 
-// argsFrom returns the arguments argsFrom the i-th on.
+// argsFrom returns the arguments starting at index i.
 func (d *directive) argsFrom(i int) []string {
 	if d == nil || i < 0 || i > len(d.args) {
 		return nil
@@ -102,7 +102,8 @@ func (d *directive) argsFrom(i int) []string {
 	return d.args[i:]
 }
 
-// matches reports whether it matches one of those, by blanks: patterns of a name, or of "name/first argument".
+// matches reports whether d matches any of the space-separated glob patterns. A pattern has the
+// form "name" or "name/first-argument".
 func (d *directive) matches(patterns string) bool {
 	for p := range strings.FieldsSeq(patterns) {
 		if d == nil {
@@ -119,7 +120,7 @@ func (d *directive) matches(patterns string) bool {
 	return false
 }
 
-// findAll returns those of its block that are one of the patterns.
+// findAll returns the direct children of d that match one of the patterns.
 func (d *directive) findAll(patterns string) (out []*directive) {
 	if d != nil {
 		for _, e := range d.children {
@@ -131,7 +132,7 @@ func (d *directive) findAll(patterns string) (out []*directive) {
 	return out
 }
 
-// containsFunc reports whether something holds of it, or of any within it.
+// containsFunc reports whether pred is true for d or any descendant, visiting them in order.
 func (d *directive) containsFunc(pred func(*directive) bool) bool {
 	return d != nil && (pred(d) || slices.ContainsFunc(d.children, func(e *directive) bool { return e.containsFunc(pred) }))
 }
@@ -140,12 +141,12 @@ func (d *directive) contains(patterns string) bool {
 	return d.containsFunc(func(e *directive) bool { return e.matches(patterns) })
 }
 
-// scope is the blocks that count for something, the outermost first.
+// scope lists the blocks whose directives apply in some context, outermost first.
 type scope []*directive
 
 func (s scope) with(d ...*directive) scope { return slices.Concat(s, d) }
 
-// findAll returns those of findAll blocks.
+// findAll returns the matching directives of all blocks in s.
 func (s scope) findAll(patterns string) (out []*directive) {
 	for _, d := range s {
 		out = append(out, d.findAll(patterns)...)
@@ -155,7 +156,8 @@ func (s scope) findAll(patterns string) (out []*directive) {
 
 const reasonOverridden = "another directive overrides it"
 
-// findInnermost returns those of the innermost block that has any.
+// findInnermost returns the matching directives of the innermost block that has any. It marks the
+// matches in outer blocks as overridden.
 func (s scope) findInnermost(patterns string) (out []*directive) {
 	for _, d := range s {
 		if found := d.findAll(patterns); found != nil {
@@ -168,7 +170,7 @@ func (s scope) findInnermost(patterns string) (out []*directive) {
 	return out
 }
 
-// findEffective returns the one that counts, or nil.
+// findEffective returns the last directive that findInnermost finds, or nil.
 func (s scope) findEffective(patterns string) *directive {
 	if all := s.findInnermost(patterns); all != nil {
 		return all[len(all)-1]
@@ -176,7 +178,7 @@ func (s scope) findEffective(patterns string) *directive {
 	return nil
 }
 
-// argAfter returns the argument behind a word.
+// argAfter returns the argument that follows word, or "".
 func (d *directive) argAfter(word string) string {
 	if i := slices.Index(d.argsFrom(0), word); i >= 0 {
 		return d.arg(i + 1)
@@ -184,7 +186,7 @@ func (d *directive) argAfter(word string) string {
 	return ""
 }
 
-// optionValue returns what stands behind "name=" in the arguments.
+// optionValue returns the value of the argument name=value, or "".
 func (d *directive) optionValue(name string) string {
 	for _, a := range d.argsFrom(0) {
 		if key, value, _ := strings.Cut(a, "="); strings.EqualFold(key, name) {

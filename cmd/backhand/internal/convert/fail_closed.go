@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// denyRisk says which requests a directive could deny if it is not converted.
+// denyRisk classifies which requests an unconverted directive could have denied.
 type denyRisk int
 
 const (
@@ -27,13 +27,12 @@ const (
 	rewritePhaseDirectives = "include* return rewrite rewriterule"
 )
 
-// requireFailClosed records that d is not converted and could deny requests, whatever its name suggests.
+// requireFailClosed records that d is not converted and could deny requests, despite its name.
 func (d *directive) requireFailClosed(reason string) {
 	d.addNote(NotConverted, reason)
 	d.mustFailClosed = true
 }
 
-// denyRiskOf classifies a directive by its name and arguments.
 func (c *converter) denyRiskOf(d *directive) denyRisk {
 	switch known := c.dialect; {
 	case len(d.args) == 1 && d.matches("*/off"):
@@ -50,8 +49,8 @@ func (c *converter) denyRiskOf(d *directive) denyRisk {
 	return deniesNothing
 }
 
-// failClosedScopes is the final pass: each directive that could deny a request and is not converted
-// closes the rules in its scope. It reports whether any rule changed.
+// failClosedScopes runs after conversion. For each unconverted directive that could deny requests,
+// it makes the rules in its scope respond with 403. It reports whether any rule changed.
 func (c *converter) failClosedScopes(top *directive) (changed bool) {
 	for _, r := range c.allRules() {
 		r.markConverted()
@@ -80,7 +79,7 @@ func (c *converter) failClosedScopes(top *directive) (changed bool) {
 	return changed
 }
 
-// failClosedScope closes the rules to which d applies, and reports whether there are any.
+// failClosedScope makes the rules that d applies to return 403. It reports whether there are any.
 func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 	block, only := c.enclosingScope(d)
 	for e := d; e != block; e = e.parent {
@@ -165,7 +164,7 @@ func describeScope(block *directive, partly bool) string {
 	return name
 }
 
-// failClosed closes a rule whose condition is already the scope of d.
+// failClosed makes r respond with 403 because d is not converted. r must match exactly d's scope.
 func (r *rule) failClosed(d *directive, reason string) {
 	if r.markFailedClosed(d); d != nil {
 		d.addNote(NotConverted, reason)
@@ -173,7 +172,7 @@ func (r *rule) failClosed(d *directive, reason string) {
 	}
 }
 
-// markFailedClosed makes the rule answer 403 on account of d.
+// markFailedClosed is like failClosed, but adds no note to d.
 func (r *rule) markFailedClosed(d *directive) {
 	r.deny(d)
 	r.failedClosed = true
@@ -191,7 +190,6 @@ func (t *table) markConverted() {
 	}
 }
 
-// allRules returns the allRules of all sites.
 func (c *converter) allRules() (all []*rule) {
 	for _, s := range c.sites {
 		all = append(all, s.rules...)

@@ -10,20 +10,19 @@ import (
 	"strings"
 )
 
-// farm is a [[farm]], and the chain of the routes that lead to it.
+// farm is a [[farm]] table (backend pool) and the chain for the routes that use it.
 type farm struct {
 	*table
 	name   string
 	chain  []*tableEntry
-	backup *farm // has the requests while all are down
+	backup *farm // receives the requests while all members are down
 }
 
-// localFarmKey is the key of the farm that is the web server of this host.
+// localFarmKey is the key in converter.farms for the web server on this host.
 const localFarmKey = "\x00"
 
 var invalidNameChars = regexp.MustCompile(`[^\w-]+`)
 
-// getOrAddFarm returns the one for a key, and whether it is new.
 func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm, isNew bool) {
 	if f := c.farms[key]; f != nil {
 		return f, false
@@ -39,7 +38,7 @@ func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm,
 	return f, true
 }
 
-// addMember adds one. Its name is that of the farm and a number, or what the source calls it: a name means one server in all farms.
+// addMember adds a server to f or its backup. Member names are global, so they get f's as a prefix.
 func (c *converter) addMember(f *farm, name, url, weight string, isBackup bool, d *directive) {
 	if isBackup {
 		f.backup, _ = c.getOrAddFarm("spare "+f.name, f.name+"-backup")
@@ -59,7 +58,6 @@ func (c *converter) addMember(f *farm, name, url, weight string, isBackup bool, 
 	f.addToList("member", "{ "+text+" }", d)
 }
 
-// singleServerFarm returns the farm of one server.
 func (c *converter) singleServerFarm(address string, d *directive) *farm {
 	_, name, _ := strings.Cut(address, ":/")
 	f, isNew := c.getOrAddFarm(address, "at-"+strings.Trim(name, "/"))
@@ -69,7 +67,7 @@ func (c *converter) singleServerFarm(address string, d *directive) *farm {
 	return f
 }
 
-// localFarm returns the farm of this host's web server, which goes on serving files and scripts.
+// localFarm returns the farm for this host's web server, which still serves files and scripts.
 func (c *converter) localFarm() *farm {
 	f, isNew := c.getOrAddFarm(localFarmKey, "local")
 	if isNew {
@@ -84,7 +82,7 @@ func (f *farm) addChainSteps(d *directive, steps ...string) {
 	}
 }
 
-// enableStickySessions keeps clients with their members, by a cookie of the agent's own.
+// enableStickySessions adds chain steps that pin clients to members with a cookie set by the agent.
 func (f *farm) enableStickySessions(d *directive) {
 	oldChain := f.chain
 	f.chain = nil
@@ -101,7 +99,7 @@ const (
 	reasonAlwaysVerified = "member certificates are always verified: see ca and server_name in [[farm]]"
 )
 
-// splitURL parts a URL into where to connect to, and the path.
+// splitURL splits a proxy target URL. It rejects URLs with user info, a query or a variable.
 func splitURL(text string) (scheme, host, path string, ok bool) {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || u.User != nil || u.RawQuery != "" || strings.Contains(text, "$") {

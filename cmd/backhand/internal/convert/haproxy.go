@@ -35,17 +35,17 @@ func haproxyCanDeny(d *directive) bool {
 	return d.matches("block redirect req*deny req*tarpit req*rep rsp*deny stats/auth stats/http-request .if")
 }
 
-// haproxyConverter is the conversion of one file.
+// haproxyConverter converts an HAProxy configuration.
 type haproxyConverter struct {
 	*converter
 	global   scope
-	backends map[string]scope // each with its defaults
+	backends map[string]scope // by name; each scope includes its defaults section
 }
 
 func convertHAProxy(c *converter, top *directive) {
 	h := haproxyConverter{c, top.findAll("global"), map[string]scope{}}
 	var fronts []scope
-	defaults := map[string]scope{} // by name; "" are the last
+	defaults := map[string]scope{} // by name; "" is the most recent section
 	for _, d := range top.findAll("global defaults frontend backend listen") {
 		s := defaults[d.argAfter("from")].with(d)
 		switch d.isContainer = d.matches("global defaults frontend listen"); {
@@ -76,7 +76,7 @@ func convertHAProxy(c *converter, top *directive) {
 	}
 	for _, s := range fronts {
 		st := &site{}
-		var verifyBind *directive // a client's certificate
+		var verifyBind *directive // a bind line that requires a client certificate
 		for _, d := range s.findAll("bind") {
 			if h.convertBind(s, st, d); d.argAfter("verify") == "required" {
 				verifyBind = d
@@ -112,7 +112,7 @@ func convertHAProxy(c *converter, top *directive) {
 	}
 }
 
-// resolvePath returns a path that may be below a base of the global section.
+// resolvePath resolves name against the global setting base, which is crt-base or ca-base.
 func (h haproxyConverter) resolvePath(base, name string) string {
 	if !path.IsAbs(name) {
 		name = path.Join(h.global.findEffective(base).arg(0), name)
@@ -167,7 +167,7 @@ func (h haproxyConverter) convertBind(s scope, st *site, d *directive) {
 	}
 }
 
-// addCertificates adds a file, or those of a directory. The key is in the same file, or beside it.
+// addCertificates adds a certificate file, or all in a directory. Keys are in FILE.key or in FILE.
 func (h haproxyConverter) addCertificates(t *table, name string, d *directive) {
 	files, _ := h.glob(name + "/*")
 	if files == nil {
@@ -184,7 +184,7 @@ func (h haproxyConverter) addCertificates(t *table, name string, d *directive) {
 	}
 }
 
-// convertGlobals are those of which there is one for all sites.
+// convertGlobals converts the directives whose equivalents apply to all sites.
 func (h haproxyConverter) convertGlobals(s scope) {
 	for _, k := range [][2]string{{"connect", "connect"}, {"client", "client_idle"}, {"http-request", "client_head"}, {"http-keep-alive", "idle"}, {"tunnel", "tunnel_idle"}} {
 		if d := s.findEffective("timeout/" + k[0]); d != nil {
@@ -238,7 +238,7 @@ func (h haproxyConverter) backendFarm(s scope) *farm {
 
 type serverOption struct {
 	value  string
-	source *directive // nil: it is not there
+	source *directive // nil if the option is not set
 }
 
 func parseServerOptions(into map[string]serverOption, d *directive, first int) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// frontendRules returns its rules in HAProxy's order: what refuses and redirects, then use_backend, then the default.
+// frontendRules returns rules in HAProxy's order: denials and redirects, use_backend, the default.
 func (h haproxyConverter) frontendRules(s scope) []*rule {
 	in := s[len(s)-1]
 	rules := h.directResponseRules(s, matchAll)
@@ -85,10 +85,10 @@ func (h haproxyConverter) backendRules(front scope, name string, m match, from .
 	return append(rules, r)
 }
 
-// directResponseRules returns the rules of a section that answer a request themselves.
+// directResponseRules returns the rules of a section that respond without using a backend.
 func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) {
 	for _, kind := range []string{"tcp-request/connection", "tcp-request/session", "tcp-request/content", "monitor-uri", "block req*deny req*tarpit", "http-request", "redirect"} {
-		rest, allowed := m, false // what no earlier rule of the kind has let pass
+		rest, allowed := m, false // rest excludes requests that earlier rules of this kind allow
 		var passed []*directive
 		for _, d := range s.findAll(kind) {
 			if allowed {
@@ -182,7 +182,7 @@ var (
 	}
 )
 
-// fetchPlaceholder returns the placeholder for a sample, or "".
+// fetchPlaceholder returns the placeholder for an HAProxy sample fetch, or "" if there is none.
 func fetchPlaceholder(name, arg string) string {
 	switch kind := map[string]string{"hdr": "header", "fhdr": "header", "cook": "cookie", "urlp": "query", "url_param": "query"}[name]; {
 	case kind == "" || arg == "":
@@ -203,8 +203,8 @@ func translateHAProxyVariables(s string) (string, bool) {
 	})
 }
 
-// splitHAProxyRule parts the arguments of a rule into what it does and when. If not all of that can be said, when holds at least
-// whenever the rule's splitHAProxyRule does.
+// splitHAProxyRule splits a rule's arguments into its action and its if or unless condition. If the
+// condition has no exact equivalent, ok is false and when matches a superset of the requests.
 func splitHAProxyRule(s scope, d *directive) (action []string, when string, acls []*directive, ok bool) {
 	i := slices.IndexFunc(d.args, func(w string) bool { return w == "if" || w == "unless" })
 	if i < 0 {
@@ -258,7 +258,7 @@ func testsChangedHeader(s scope, d *directive, when string) bool {
 	})
 }
 
-// namedACLCondition returns the condition of an acl, of whose lines one must hold; "" if it cannot be said.
+// namedACLCondition returns the OR of the acl lines with that name, or "" if one is unsupported.
 func namedACLCondition(s scope, name string) (when string, from []*directive) {
 	var alternatives []string
 	for _, d := range s.findAll("acl") {
@@ -283,7 +283,7 @@ func namedACLCondition(s scope, name string) (when string, from []*directive) {
 	return "", nil
 }
 
-// aclCondition returns the condition for a sample, flags and patterns; "" if it cannot be said.
+// aclCondition converts an ACL's fetch, flags and patterns. It returns "" if they are unsupported.
 func aclCondition(words []string) string {
 	d := &directive{args: words}
 	m := haproxyFetch.FindStringSubmatch(strings.Replace(d.arg(0), "url_beg", "path_beg", 1))
@@ -313,7 +313,7 @@ func aclCondition(words []string) string {
 	case strings.HasPrefix(d.arg(0), "url_beg") && strings.Contains(strings.Join(values, ""), "?"):
 		return ""
 	case m[1] == "hdr" && operand != "host" && slices.Contains([]string{"", "str", "beg", "end"}, method):
-		// hdr tests each element of a list that is separated by commas.
+		// hdr tests each element of a comma-separated list.
 		pattern := "(" + strings.ReplaceAll(regexp.QuoteMeta(strings.Join(values, "\n")), "\n", "|") + ")"
 		if method != "end" {
 			pattern = `(^|,)\s*` + pattern

@@ -34,7 +34,7 @@ func nginxCanDeny(d *directive) bool {
 	return d.matches(nginxAccessDirectives)
 }
 
-// nginxConverter is the conversion of one server.
+// nginxConverter converts one nginx server block.
 type nginxConverter struct {
 	*converter
 	httpBlock *directive
@@ -42,7 +42,7 @@ type nginxConverter struct {
 }
 
 func convertNginx(c *converter, top *directive) {
-	all := cmp.Or(scope{top}.findEffective("http"), top) // a file of sites-enabled has none
+	all := cmp.Or(scope{top}.findEffective("http"), top) // sites-enabled files have no http block
 	all.isContainer = true
 	for _, d := range top.children { // directives outside http cannot deny a request
 		if all != top && d != all {
@@ -161,7 +161,7 @@ func (n nginxConverter) convertTLS(s scope, t *table, on *directive) {
 	}
 }
 
-// convertGlobals are those of which there is one for all sites.
+// convertGlobals converts the directives whose equivalents apply to all sites.
 func (n nginxConverter) convertGlobals(s scope) {
 	for _, k := range [][2]string{
 		{"proxy_connect_timeout", "connect"}, {"keepalive_timeout", "idle"}, {"client_header_timeout", "client_head"}, {"client_body_timeout", "client_idle"},
@@ -186,7 +186,7 @@ func (n nginxConverter) convertGlobals(s scope) {
 	}
 }
 
-// upstreamFarm returns that of an upstream, or of one server. base is the path of its members' URLs.
+// upstreamFarm returns the farm for an upstream or a single server. base is the members' URL path.
 func (n nginxConverter) upstreamFarm(scheme, host, base string, pass *directive) *farm {
 	all := n.httpBlock.findAll("upstream")
 	i := slices.IndexFunc(all, func(d *directive) bool { return d.arg(0) == host })

@@ -17,9 +17,9 @@ func parseLocation(d *directive) (kind, path string) {
 	return m[1], m[2]
 }
 
-// nestedLocationRules returns the rules of the nestedLocationRules in a block, in nginx's order. Final rules, from
-// exact nestedLocationRules and patterns, end nginx's search. Tentative ones, from prefixes, yield to the
-// patterns of the enclosing blocks.
+// nestedLocationRules returns the rules for all locations in a block, in nginx's order. Final
+// rules, from exact and regexp locations, end nginx's search. Tentative rules, from prefix
+// locations, have lower priority than the regexp locations of the enclosing blocks.
 func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentative []*rule) {
 	var exact, nested, firm, patterns []*rule
 	all := s[len(s)-1].findAll("location")
@@ -30,7 +30,7 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 		return -1
 	}
 	slices.SortStableFunc(all, func(a, b *directive) int { return length(b) - length(a) })
-	var longer, loose []string // all prefixes so far, and those that yield to patterns
+	var longer, loose []string // all prefixes so far, and those that regexp locations override
 	spared := ""               // excludes the ^~ prefixes that are not in firm
 	for _, d := range all {
 		kind, path := parseLocation(d)
@@ -47,7 +47,8 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 				first, rest := n.nestedLocationRules(in, m)
 				patterns = slices.Concat(patterns, first, rest, n.locationRules(in, m, ""))
 			} else if d.appliesTo = matchRegexpSuperset(path, kind == "~*"); s.findAll(nginxAccessDirectives) != nil {
-				d.requireFailClosed(reasonNeedsPCRE) // it inherits access rules that other locations may override
+				// It inherits access rules that other locations may override.
+				d.requireFailClosed(reasonNeedsPCRE)
 			} else {
 				d.addNote(NotConverted, reasonNeedsPCRE)
 			}
@@ -74,7 +75,7 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 	return slices.Concat(exact, nested, firm, patterns), tentative
 }
 
-// excludeLongerPrefixes returns the condition that a path begins with none of the prefixes that extend parent.
+// excludeLongerPrefixes returns a condition that rejects paths under the prefixes extending parent.
 func excludeLongerPrefixes(prefixes []string, parent string) (when string) {
 	for _, p := range prefixes {
 		if strings.HasPrefix(p, parent) {
@@ -84,8 +85,8 @@ func excludeLongerPrefixes(prefixes []string, parent string) (when string) {
 	return when
 }
 
-// trailingSlashRedirect returns the rule by which nginx redirects /app to a proxied location /app/, unless
-// a sibling location is named /app.
+// trailingSlashRedirect returns nginx's implicit redirect from /app to a proxied location /app/,
+// unless a sibling location is named /app.
 func trailingSlashRedirect(s scope, outer match, siblings []*directive) []*rule {
 	d := s[len(s)-1]
 	_, path := parseLocation(d)
@@ -109,7 +110,8 @@ func trailingSlashRedirect(s scope, outer match, siblings []*directive) []*rule 
 
 var negativeLookahead = regexp.MustCompile(`^([^|()]*)\(\?!([\w/-]+)\)(\.\*)?$`)
 
-// pathRegexpCondition returns the condition for one. It also says in RE2 a pattern that ends with a word which must not follow, as /\.(?!well-known) does.
+// pathRegexpCondition is regexpCondition for the path. It also rewrites a trailing negative
+// lookahead of a literal, as in /\.(?!well-known), which RE2 does not support.
 func pathRegexpCondition(pattern string, ignoreCase bool) (string, bool) {
 	m := negativeLookahead.FindStringSubmatch(strings.ReplaceAll(pattern, `\/`, "/"))
 	if m == nil {
@@ -122,7 +124,7 @@ func pathRegexpCondition(pattern string, ignoreCase bool) (string, bool) {
 	return regexpCondition("path", m[1]+"("+strings.Join(differs, "|")+")", ignoreCase)
 }
 
-// locationRules returns the rules of a locationRules, without those of the locations inside it.
+// locationRules returns the rules for one location, excluding its nested locations.
 func (n nginxConverter) locationRules(s scope, m match, prefix string) []*rule {
 	if d := s.findEffective("internal"); d != nil {
 		r := newRule(m, s[len(s)-1])
@@ -204,7 +206,6 @@ func (n nginxConverter) convertReturn(r *rule, d *directive) {
 	}
 }
 
-// ifCondition reads that of an if.
 func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
 	text := strings.Join(d.args, "\x00")
 	text = strings.TrimPrefix(strings.TrimPrefix(text, "("), "\x00")
@@ -232,7 +233,7 @@ func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
 	return when, ok
 }
 
-// contentRules returns the rules by which requests are served, and before them those that refuse some.
+// contentRules returns the rules that serve or proxy the requests of m, preceded by deny rules.
 func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	in := s[len(s)-1]
 	r := newRule(m, in)
@@ -269,7 +270,6 @@ func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	return append(rules, r)
 }
 
-// proxyPassRules returns the rules that proxy the requests of r.
 func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix string) (rules []*rule) {
 	url, keepsURI := strings.CutSuffix(d.arg(0), "$request_uri")
 	if d.name == "grpc_pass" {
@@ -325,7 +325,6 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 	return rules
 }
 
-// socketFarm returns a function that gives the farm of a Unix socket for a base path.
 func (n nginxConverter) socketFarm(socket string, d *directive) func(base string) *farm {
 	return func(base string) *farm {
 		return n.singleServerFarm(strings.TrimSuffix("unix:"+socket+":"+base, ":"), d)
@@ -351,7 +350,7 @@ func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, hos
 	n.convertAddHeader(s, r)
 }
 
-// setBuffering buffers the directions that nginx buffers for a proxy_pass: by default, both.
+// setBuffering enables the same request and response buffering as nginx, which defaults to both.
 func setBuffering(s scope, r *rule, pass *directive) {
 	requests, responses := s.findEffective("proxy_request_buffering"), s.findEffective("proxy_buffering")
 	switch {
@@ -372,7 +371,7 @@ func (n nginxConverter) convertAddHeader(s scope, r *rule) {
 	}
 }
 
-// convertAccessControl says who is let in, and returns the rules that refuse some before it.
+// convertAccessControl applies access rules and rate limits to r, and returns any extra deny rules.
 func (n nginxConverter) convertAccessControl(s scope, r *rule) []*rule {
 	rules := convertAllowDeny(s.findInnermost("allow deny"), r)
 	if on, file := s.findEffective("auth_basic"), s.findEffective("auth_basic_user_file"); on != nil && on.arg(0) != "off" {
@@ -386,7 +385,7 @@ func (n nginxConverter) convertAccessControl(s scope, r *rule) []*rule {
 	return rules
 }
 
-// convertAllowDeny reads allow and deny, of which the first that matches counts.
+// convertAllowDeny converts a list of allow and deny directives, in which the first match wins.
 func convertAllowDeny(list []*directive, r *rule) []*rule {
 	var allowed, denied, refused []string
 	flush := func() {

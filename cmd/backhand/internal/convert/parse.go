@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// scanWord reads the one that text begins with. It ends at a blank or at one of ends, outside of quotes. A backslash stays, as
-// patterns need it, unless it stands before one of escaped.
+// scanWord scans the first word of text, up to unquoted whitespace or a byte in ends. It keeps
+// backslashes, which regular expressions need, except before a byte in escaped.
 func scanWord(text, ends, escaped string) (w, rest string, closed bool) {
 	var b strings.Builder
 	var quote byte
@@ -38,7 +38,7 @@ func scanWord(text, ends, escaped string) (w, rest string, closed bool) {
 	return b.String(), "", quote == 0
 }
 
-// splitWords returns those of a line, and the line without its comment.
+// splitWords returns the words of a line, and the line without its comment.
 func splitWords(line, ends, escaped string) (words []string, _ string) {
 	for rest := line; ; {
 		if rest = strings.TrimLeft(rest, " \t\n"); rest == "" || rest[0] == '#' {
@@ -50,7 +50,7 @@ func splitWords(line, ends, escaped string) (words []string, _ string) {
 	}
 }
 
-// blockStack is the blocks that are open.
+// blockStack holds the blocks that are open during parsing, outermost first.
 type blockStack []*directive
 
 func (t *blockStack) add(d *directive, opens bool) error {
@@ -90,7 +90,8 @@ func parseApache(file, text string) ([]*directive, error) {
 		if words == nil {
 			continue
 		}
-		words[0] = strings.NewReplacer("!", "", "?", "").Replace(words[0]) // what a wiki makes of such names
+		// Wikis add ! and ? to CamelCase names.
+		words[0] = strings.NewReplacer("!", "", "?", "").Replace(words[0])
 		d := newDirective(file, first+1, line, words)
 		if name, closes := strings.CutPrefix(d.name, "</"); closes {
 			if open[len(open)-1].name != "<"+name {
@@ -121,7 +122,8 @@ func parseNginx(file, text string) ([]*directive, error) {
 			return nil, fmt.Errorf("%s:%d: unexpected %c: remove it", file, line, ch)
 		case ch == ';' || ch == '{':
 			d := newDirective(file, first, strings.Join(shown, " "), words)
-			foreign := ch == '{' && d.matches("types *_by_lua_block") // what is in them are no directives
+			// These blocks contain no directives.
+			foreign := ch == '{' && d.matches("types *_by_lua_block")
 			for depth := 1; foreign && depth > 0 && rest != ""; rest = rest[1:] {
 				depth += strings.Count(rest[:1], "{") - strings.Count(rest[:1], "}")
 			}
@@ -173,7 +175,7 @@ var formatSignatures = []struct {
 	{"haproxy", regexp.MustCompile(`(?m)^\s*(global|defaults|frontend|backend|listen)\b`)},
 }
 
-// parseWithIncludes returns the directives of a file, with those of the files that it includes in their place.
+// parseWithIncludes parses a file and, recursively, the files that it includes.
 func (c *converter) parseWithIncludes(file string, raw []byte, includeChain []string) ([]*directive, error) {
 	if len(raw) > MaxFileSize {
 		return nil, fmt.Errorf("%s is larger than %d bytes: specify a configuration file", file, MaxFileSize)
@@ -211,9 +213,8 @@ var (
 	defaultConfigDirs = map[string][]string{"nginx": {"/etc/nginx"}, "apache": {"/etc/apache2", "/etc/httpd"}}
 )
 
-// findConfigRoot finds the directory against which the program resolves the relative paths of a site
-// file: the nearest one above it that has the main configuration file. Without one, the
-// usual directories are tried.
+// findConfigRoot finds the base directory for a site file's relative paths: the nearest ancestor
+// that has the main configuration file. If there is none, the default directories are searched.
 func (c *converter) findConfigRoot(site string) {
 	for _, up := range []string{".", "..", "../.."} {
 		for _, name := range mainConfigNames[c.Format] {
@@ -226,7 +227,7 @@ func (c *converter) findConfigRoot(site string) {
 	c.includeDirs, c.rootGuessed = append([]string{filepath.Dir(c.baseDir)}, defaultConfigDirs[c.Format]...), true
 }
 
-// expandDirectives puts what is included, or depends on a module, behind the directive that says so.
+// expandDirectives substitutes variables, and inlines included files and conditional sections.
 func (c *converter) expandDirectives(block []*directive, includeChain []string) (out []*directive, err error) {
 	for _, d := range block {
 		out = append(out, d)
@@ -271,8 +272,9 @@ var (
 	moduleNameNormalizer = strings.NewReplacer("mod_", "", "_module", "", ".c", "")
 )
 
-// isSectionActive reports whether Apache reads what is in a conditional section. A module may be built in, or loaded elsewhere: it is
-// taken to be missing only where the files load many others, and never if that would let somebody in.
+// isSectionActive evaluates an <IfModule>, <IfDefine> or <IfVersion>. A module may be built in or
+// loaded elsewhere, so it is assumed missing only if the files load many other modules, and never
+// if skipping the section would drop an access rule.
 func (c *converter) isSectionActive(d *directive) bool {
 	name, negated := strings.CutPrefix(d.arg(0), "!")
 	_, is := c.apacheDefines[name]
@@ -291,8 +293,8 @@ func (c *converter) isSectionActive(d *directive) bool {
 	return is != negated
 }
 
-// resolveInclude returns the directives of the files that d names. A file that cannot be read is noted,
-// so that the final pass closes the block around d.
+// resolveInclude returns the directives of the files that d names. If a file cannot be read, it
+// adds a note, so that failClosedScopes closes the enclosing block.
 func (c *converter) resolveInclude(d *directive, includeChain []string) ([]*directive, error) {
 	const fix = ": convert on the host that has it, as a user who may read it"
 	d.isContainer = true
@@ -304,7 +306,8 @@ func (c *converter) resolveInclude(d *directive, includeChain []string) ([]*dire
 			pattern = filepath.Join(root, pattern)
 		}
 		if files, _ := c.glob(pattern); files != nil {
-			files = slices.DeleteFunc(files, func(file string) bool { // * does not match a leading dot
+			// * does not match a leading dot.
+			files = slices.DeleteFunc(files, func(file string) bool {
 				return filepath.Base(file)[0] == '.' && filepath.Base(pattern)[0] != '.'
 			})
 			return c.readIncludedFiles(d, files, includeChain)
@@ -326,7 +329,7 @@ func (c *converter) resolveInclude(d *directive, includeChain []string) ([]*dire
 	return nil, nil
 }
 
-// readIncludedFiles reads the files of an include, and all files in those that are directories.
+// readIncludedFiles parses the files of an include directive, descending into directories.
 func (c *converter) readIncludedFiles(d *directive, files, includeChain []string) (out []*directive, _ error) {
 	for _, file := range files {
 		name := strings.TrimPrefix(file, c.baseDir+"/")
@@ -352,7 +355,6 @@ func (c *converter) readIncludedFiles(d *directive, files, includeChain []string
 	return out, nil
 }
 
-// readFileOrDir returns the contents of a file, or the paths in a directory.
 func readFileOrDir(file string) (text []byte, children []string, _ error) {
 	switch st, err := os.Stat(file); {
 	case err != nil:

@@ -12,20 +12,20 @@ import (
 	"backhand/agent/config"
 )
 
-// match is which requests of a site are meant.
+// match selects a subset of a site's requests.
 type match struct {
-	path           string // in whole segments; with a slash at its end, only the paths below it
+	path           string // prefix of whole segments; with a trailing slash, only paths below it
 	condition      string
-	requiredPrefix string // when allows only paths that begin so
-	exact          bool   // when allows no other path
+	requiredPrefix string // a path prefix that condition implies
+	exact          bool   // condition allows only path itself
 }
 
-// rule is what is done with them.
+// rule pairs a match with the route settings that apply to its requests.
 type rule struct {
 	match
 	table
-	deniesAll      bool       // it refuses all, whatever else is said
-	failedClosed   bool       // it is shut because a directive is not converted
+	deniesAll      bool       // responds with 403, regardless of other settings
+	failedClosed   bool       // deniesAll was set because of an unconverted directive
 	viaLocalServer bool       // its requests still pass through this host's web server
 	scope          scope      // the blocks whose directives apply to it
 	earlyResponder *directive // the return or redirect that answers before access rules are checked
@@ -35,7 +35,7 @@ var matchAll = match{path: "/"}
 
 func newRule(m match, from ...*directive) *rule { return &rule{match: m, table: table{sources: from}} }
 
-// matchPrefix matches the paths that begin so, also within a segment.
+// matchPrefix matches the paths that begin with prefix, which may end in the middle of a segment.
 func matchPrefix(prefix string) match {
 	if strings.HasSuffix(prefix, "/") {
 		return match{path: prefix}
@@ -43,14 +43,13 @@ func matchPrefix(prefix string) match {
 	return match{path: prefix[:strings.LastIndexByte(prefix, '/')+1], condition: "path startsWith " + strconv.Quote(prefix), requiredPrefix: prefix}
 }
 
-// matchExact matches one path.
 func matchExact(path string) match {
 	return match{path: path, condition: "path == " + strconv.Quote(path), exact: true}
 }
 
 var anchoredPrefix = regexp.MustCompile(`^\^(/[\w/-]*)(?:$|[^?*{\w/-])`)
 
-// matchRegexpSuperset returns a match that includes all paths that match the pattern, even if it is not RE2.
+// matchRegexpSuperset matches at least the paths that pattern does, even if it is not valid RE2.
 func matchRegexpSuperset(pattern string, ignoreCase bool) match {
 	m := matchAll
 	if found := anchoredPrefix.FindStringSubmatch(pattern); found != nil && !hasTopLevelAlternation(pattern) {
@@ -105,7 +104,6 @@ func and(all ...string) string {
 
 var quotedText = regexp.MustCompile("`[^`]*`" + `|"(?:[^"\\]|\\.)*"`)
 
-// hasTopLevelOr reports whether a condition has || outside parentheses.
 func hasTopLevelOr(when string) bool {
 	depth := 0
 	for _, ch := range quotedText.ReplaceAllString(when, "") {
@@ -123,7 +121,7 @@ func hasTopLevelOr(when string) bool {
 
 func not(when string) string { return "!(" + when + ")" }
 
-// regexpCondition returns the condition that something has a pattern, and false if that needs more than RE2.
+// regexpCondition returns the condition that operand matches pattern, and whether it is valid RE2.
 func regexpCondition(operand, pattern string, ignoreCase bool) (string, bool) {
 	if ignoreCase {
 		pattern = "(?i)" + pattern
@@ -136,12 +134,12 @@ func clientInCondition(networks []string) string {
 	return "client in " + formatList(networks, strconv.Quote)
 }
 
-// isWithinPath reports whether a path is another one, or lies in it.
+// isWithinPath reports whether path is dir or is below it, ignoring trailing slashes.
 func isWithinPath(path, dir string) bool {
 	return strings.HasPrefix(strings.TrimRight(path, "/")+"/", strings.TrimRight(dir, "/")+"/")
 }
 
-// coversPath is like below, but a directory with a slash at its end excludes the path without it.
+// coversPath is like isWithinPath, but "/a/" does not cover "/a".
 func coversPath(dir, path string) bool {
 	return isWithinPath(path, dir) && strings.HasPrefix(path, dir)
 }
@@ -151,12 +149,13 @@ func (r *rule) returnsErrorStatus() bool { return r.get("answer") >= "400" }
 // pathLength is the length by which the router ranks a path.
 func (m match) pathLength() int { return len(strings.TrimRight(m.path, "/")) }
 
-// outranks reports whether the router tries a route before an earlier one: it prefers refusals
-// with a condition, then longer paths, then routes with a condition.
+// outranks reports whether the router tries r before the earlier route. It prefers conditional deny
+// rules, then longer paths, then routes with a condition.
 func (r *rule) outranks(earlier *rule) bool {
 	conditionalDeny, earlierConditionalDeny := r.returnsErrorStatus() && r.condition != "", earlier.returnsErrorStatus() && earlier.condition != ""
 	switch {
-	case r.returnsErrorStatus() && r.get("answer") == earlier.get("answer"): // the order does not matter
+	case r.returnsErrorStatus() && r.get("answer") == earlier.get("answer"):
+		// The order does not matter.
 		return false
 	case conditionalDeny != earlierConditionalDeny:
 		return conditionalDeny && (r.pathLength() != earlier.pathLength() || earlier.condition == "")
@@ -165,8 +164,8 @@ func (r *rule) outranks(earlier *rule) bool {
 		r.pathLength() == earlier.pathLength() && r.condition != "" && earlier.condition == ""
 }
 
-// rulesToRoutes turns rules, of which the first match counts, into routes with the same meaning. Each
-// route excludes the earlier rules that it would outrank. Unreachable rules are dropped.
+// rulesToRoutes turns first-match-wins rules into equivalent routes. Each route gets a condition
+// that excludes the earlier rules that it would outrank. Unreachable rules are dropped.
 func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 	var earlier []*rule
 	for _, r := range rules {
@@ -195,7 +194,7 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 				if route.returnsErrorStatus() && slices.ContainsFunc(earlier[:i], func(o *rule) bool {
 					return o.path == e.path && o.condition == r.condition && o.get("answer") == r.get("answer")
 				}) {
-					continue // the same refusal already precedes e
+					continue // the same deny rule already precedes e
 				}
 				pathCondition := ""
 				if !e.exact && !coversPath(e.path, r.path) {
@@ -214,7 +213,7 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 	return routes, nil
 }
 
-// deny has the rule answer 403.
+// deny makes the rule respond with 403.
 func (r *rule) deny(from ...*directive) {
 	if r.deniesAll {
 		from = slices.Concat(r.entries[0].sources, from)
@@ -223,14 +222,14 @@ func (r *rule) deny(from ...*directive) {
 	r.entries, r.deniesAll = []*tableEntry{{key: "answer", value: "403", sources: from}}, true
 }
 
-// clone returns a copy of the rule for other requests.
+// clone returns a copy of r with a different match.
 func (r *rule) clone(m match) *rule {
 	c := *r
 	c.match, c.entries = m, slices.Clone(r.entries)
 	return &c
 }
 
-// forwardTo leads to a farm. The path, if there is one, takes the place of the rule's.
+// forwardTo makes r proxy to f. A non-empty path replaces the rule's path prefix.
 func (r *rule) forwardTo(f *farm, path string, from ...*directive) {
 	first := &tableEntry{"to", tomlString("http://" + f.name + path), false, from}
 	if path == "" || isWithinPath(path, r.path) && isWithinPath(r.path, path) {
@@ -239,9 +238,9 @@ func (r *rule) forwardTo(f *farm, path string, from ...*directive) {
 	r.entries = slices.Concat([]*tableEntry{first}, f.chain, r.entries)
 }
 
-// replacePrefix returns rules for the requests of r whose path begins with old, in which to
-// replaces that string. apply sets the destination, which replaces the path of its rule. Routes
-// replace whole segments, so any other replacement is reported or closed.
+// replacePrefix returns rules that rewrite the path prefix old to to, for the requests of r. apply
+// sets each rule's destination, which replaces that rule's path. Routes replace only whole
+// segments, so any other replacement is reported or fails closed.
 func (r *rule) replacePrefix(old, to string, d *directive, apply func(*rule, string)) []*rule {
 	if rest, ok := strings.CutPrefix(r.prefix(), old); ok {
 		old, to = r.prefix(), to+rest
@@ -262,7 +261,7 @@ func (r *rule) replacePrefix(old, to string, d *directive, apply func(*rule, str
 	return []*rule{whole, rest}
 }
 
-// replacePath is replacePrefix for a rule whose path is the string that is replaced.
+// replacePath is like replacePrefix, where old is the rule's own path.
 func (r *rule) replacePath(to string, d *directive, apply func(*rule, string)) {
 	switch from, onto := strings.HasSuffix(r.path, "/"), strings.HasSuffix(to, "/"); {
 	case from && !onto:
@@ -274,7 +273,7 @@ func (r *rule) replacePath(to string, d *directive, apply func(*rule, string)) {
 	apply(r, cmp.Or(to, "/"))
 }
 
-// redirectToURL leads to exactly that URL.
+// redirectToURL makes r redirect to exactly url, without appending the request's path or query.
 func (r *rule) redirectToURL(url, status string, d *directive) {
 	if !strings.ContainsAny(url, "?#") && !strings.Contains(url, "{uri}") && !strings.Contains(url, "{path}") {
 		url += "?"
@@ -282,7 +281,7 @@ func (r *rule) redirectToURL(url, status string, d *directive) {
 	r.redirectPrefix(url, status, d)
 }
 
-// redirectPrefix leads to where the URL takes the place of the rule's path.
+// redirectPrefix makes r redirect to url, followed by the part of the path after r.path.
 func (r *rule) redirectPrefix(url, status string, d *directive) {
 	r.set("redirect", tomlString(url), d)
 	r.set("answer", tomlNumber(status), d)
@@ -293,7 +292,7 @@ var (
 	captureReference     = regexp.MustCompile(`[$%]\d`)
 )
 
-// parsePrefixRewrite reads a pattern and a replacement such as ^/old/(.*) and /new/$1.
+// parsePrefixRewrite recognizes a rewrite that replaces a prefix, such as ^/old/(.*) to /new/$1.
 func parsePrefixRewrite(pattern, with string) (old, to string, ok bool) {
 	m := prefixRewritePattern.FindStringSubmatch(strings.ReplaceAll(pattern, `\/`, "/"))
 	to, ok = strings.CutSuffix(with, "$1")
@@ -308,7 +307,7 @@ func parsePrefixRewrite(pattern, with string) (old, to string, ok bool) {
 	return m[1], to, true
 }
 
-// regexpRedirectRules returns the rules for a redirect by a pattern of the path, or nil.
+// regexpRedirectRules converts a redirect with a path regexp, or returns nil if unsupported.
 func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, d *directive) []*rule {
 	r := newRule(m, d)
 	if old, to, ok := parsePrefixRewrite(pattern, url); ok && len(old) <= 1 {
@@ -337,7 +336,7 @@ func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, 
 	return []*rule{r}
 }
 
-// agentManagedHeaders are the fields of requests that the agent sees to, with the values by which others do.
+// agentManagedHeaders maps request headers that the agent handles to their redundant values.
 var agentManagedHeaders = map[string][]string{
 	"Host": {"{host}", "{hostport}"}, "X-Forwarded-For": {"{client}"}, "X-Forwarded-Proto": {"{scheme}"},
 	"X-Forwarded-Host": {"{host}", "{hostport}"}, "X-Forwarded-Port": {"{port}"}, "Proxy": {""},
@@ -348,7 +347,8 @@ const (
 	responseHeadersKey = "response_headers"
 )
 
-// editHeader sets one, or removes it by ""; with add it is one more line. known says that the value could be translated.
+// editHeader sets a header, removes it if value is empty, or appends a value if add is true. known
+// reports whether all variables in value were translated.
 func (r *rule) editHeader(direction, name, value string, add, known bool, d *directive) {
 	canonical := http.CanonicalHeaderKey(name)
 	key := direction + "." + tomlString(name)
@@ -377,7 +377,7 @@ func (r *rule) editHeader(direction, name, value string, add, known bool, d *dir
 	r.set(key, tomlString(value), d)
 }
 
-// translateVariables replaces the variables of a text by placeholders, and reports whether all have one.
+// translateVariables replaces variables with placeholders, and reports whether all were known.
 func translateVariables(text string, variable *regexp.Regexp, placeholder func(name string) string) (string, bool) {
 	known := true
 	text = variable.ReplaceAllStringFunc(text, func(v string) string {
@@ -388,7 +388,7 @@ func translateVariables(text string, variable *regexp.Regexp, placeholder func(n
 	return text, known
 }
 
-// conditionOperand returns what a condition calls that for which a placeholder stands, or "".
+// conditionOperand returns the equivalent of a placeholder in a route condition, or "".
 func conditionOperand(placeholder string) string {
 	switch kind, name, has := strings.Cut(strings.Trim(placeholder, "{}"), "."); {
 	case strings.LastIndexByte(placeholder, '{') != 0 || !strings.HasSuffix(placeholder, "}"):

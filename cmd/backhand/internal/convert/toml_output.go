@@ -11,15 +11,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// table is one of the result.
+// table is a TOML table of the result.
 type table struct {
 	header     string
 	sources    []*directive
 	entries    []*tableEntry
-	sourceRule *rule // of a route
+	sourceRule *rule // set only for [[route]]
 }
 
-// tableEntry is a key with its value in TOML, or one element of its list.
+// tableEntry is a key with its TOML-encoded value, or with one element of its array.
 type tableEntry struct {
 	key, value    string
 	isListElement bool
@@ -41,7 +41,6 @@ func (c *converter) findTable(header string) *table {
 	return nil
 }
 
-// getOrAddTable returns a table of which there is one.
 func (c *converter) getOrAddTable(header string) *table {
 	if t := c.findTable(header); t != nil {
 		return t
@@ -56,7 +55,7 @@ func (t *table) get(key string) string {
 	return ""
 }
 
-// set gives a key its value. Of two that differ the first stays.
+// set sets key to value. An existing different value is kept, and the conflict is noted.
 func (t *table) set(key, value string, from ...*directive) {
 	if old := t.get(key); old != "" && old != value {
 		for _, d := range from {
@@ -67,7 +66,7 @@ func (t *table) set(key, value string, from ...*directive) {
 	t.addEntry(&tableEntry{key, value, false, from})
 }
 
-// addToList adds to a list what is not in it yet.
+// addToList appends value to the array at key, unless it is already present.
 func (t *table) addToList(key, value string, from ...*directive) {
 	t.addEntry(&tableEntry{key, value, true, from})
 }
@@ -82,12 +81,12 @@ func (t *table) addEntry(e *tableEntry) {
 	t.entries = append(t.entries, e)
 }
 
-// outputLine is one of the result, and what it comes from.
+// outputLine is a line of the result and the directives that it was generated from.
 type outputLine struct {
 	text    string
 	sources []*directive
 	table   *table
-	entry   *tableEntry // nil: the header
+	entry   *tableEntry // nil for the table header
 }
 
 func (c *converter) outputLines() []outputLine {
@@ -114,7 +113,7 @@ func (c *converter) outputLines() []outputLine {
 	return out
 }
 
-// renderTOML returns the file. A directive is quoted where it comes first; after that its place is enough.
+// renderTOML formats the result. Comments quote each directive once, and then cite its file:line.
 func (c *converter) renderTOML(file string, r *Result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Converted from %s by backhand convert. Read the remarks at the end, then "+
@@ -158,7 +157,7 @@ func (c *converter) renderTOML(file string, r *Result) string {
 	return b.String()
 }
 
-// tomlString returns a text in TOML, in which nothing is taken for a variable of the environment.
+// tomlString quotes s for TOML, and escapes ${ to prevent environment variable expansion.
 func tomlString(s string) string {
 	s = strings.ReplaceAll(node.Printable(strings.NewReplacer("\n", " ", "\t", " ").Replace(s)), "${", "$${")
 	if strings.ContainsAny(s, `"\`) && !strings.Contains(s, "'") {
@@ -175,7 +174,7 @@ func formatList[T any](all []T, text func(T) string) string {
 	return "[" + strings.Join(each, ", ") + "]"
 }
 
-// tomlNumber returns one in TOML. What is none stays a text, which the check then refuses with the reason.
+// tomlNumber formats s as an integer. Other input becomes a string, which validation then reports.
 func tomlNumber(s string) string {
 	if n, err := strconv.ParseUint(s, 10, 31); err == nil {
 		return fmt.Sprint(n)
@@ -183,7 +182,7 @@ func tomlNumber(s string) string {
 	return tomlString(s)
 }
 
-// tomlDuration returns one in TOML. A bare number has the unit.
+// tomlDuration formats s as a duration. A bare number is multiplied by unit.
 func tomlDuration(s string, unit time.Duration) string {
 	if n, err := strconv.ParseUint(s, 10, 31); err == nil {
 		s = fmt.Sprint((time.Duration(n) * unit).Seconds(), "s")
@@ -193,7 +192,7 @@ func tomlDuration(s string, unit time.Duration) string {
 
 var sizeWithSuffix = regexp.MustCompile(`^(\d+)([KMG])$`)
 
-// tomlSize returns one in TOML.
+// tomlSize converts a size such as 10m to "10MiB".
 func tomlSize(s string) string {
 	if s == "0" {
 		return s

@@ -2,9 +2,9 @@ package convert
 
 import "fmt"
 
-// unsupportedReason explains why the directives that match its patterns are not converted. In nginx and
-// Apache, a directive without a unsupportedReason is unknown and closes its scope, so a pattern here must not
-// match an access rule that the dialect's denies or diverts does not match.
+// unsupportedReason explains why the directives that match its patterns are not converted. In nginx
+// and Apache, a directive without a reason is unknown and fails closed, so these patterns must not
+// match an access rule unless the dialect's canDeny or redirectDirectives also does.
 type unsupportedReason struct{ patterns, text string }
 
 const (
@@ -151,7 +151,7 @@ var haproxyReasons = []unsupportedReason{
 	{"max* fullconn backlog rate-limit ulimit-n option no *-stop-after spread-checks", reasonNoTuning},
 }
 
-// lookupReason returns the lookupReason for a directive in the dialect's table, or "".
+// lookupReason returns the reason for d from the dialect's table, or "".
 func (l dialect) lookupReason(d *directive) string {
 	for _, r := range l.reasons {
 		if d.matches(r.patterns) {
@@ -161,7 +161,7 @@ func (l dialect) lookupReason(d *directive) string {
 	return ""
 }
 
-// reasonFor says why d is not converted. It is never empty.
+// reasonFor explains why d is not converted. The result is never empty.
 func (c *converter) reasonFor(d *directive) string {
 	for e := d.parent; e != nil; e = e.parent {
 		if reason := e.notConvertedReason(); reason != "" && e.name != "<virtualhost" {

@@ -11,18 +11,18 @@ import (
 	"backhand/candidacy"
 )
 
-// hostDependentSettings are the keys that need files of the host on which the result will run. They are left to 'backhand check'.
+// hostDependentSettings need files on the target host, so only 'backhand check' validates them.
 var hostDependentSettings = []string{"certificates", "min_tls", "client_ca", "client_cert", "users", "ca"}
 
-// validationEnv has all addresses and no files.
+// validationEnv simulates a host that can bind any address and has no files.
 var validationEnv = config.Env{
 	Hostname: "www1", CPUs: 1, Nonlocal: func(bool) bool { return true }, Writable: func(string) error { return nil },
 	ReadFile:   func(string) ([]byte, error) { return nil, fs.ErrNotExist },
 	ReadSecret: func(string) ([]byte, fs.FileMode, error) { return nil, 0, fs.ErrNotExist },
 }
 
-// dropInvalidSettings parses the result as an agent does, withdraws the settings that it rejects, and reports
-// whether there were any. So no bound of the configuration file is known twice.
+// dropInvalidSettings parses the result as an agent does, which avoids duplicating the agent's
+// validation. It removes the rejected settings and reports whether there were any.
 func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 	lines := c.outputLines()
 	var b strings.Builder
@@ -37,8 +37,8 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 	if !found {
 		return false, err
 	}
-	// One mistake a table, and that of a key before that of the whole: the others may follow from it.
-	// Later routes repeat the conditions of earlier ones, so only the first bad match is withdrawn.
+	// Handle one error per table, settings before the table itself: other errors may follow from
+	// it. Later routes repeat earlier conditions, so only the first invalid match is removed.
 	fixed, widened := map[*table]bool{}, false
 	for _, whole := range []bool{false, true} {
 		for _, m := range *configErrs {
@@ -61,8 +61,7 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 	return true, nil
 }
 
-// dropLine removes a rejected line. A route is closed if the line decides where its requests go or
-// which of them pass.
+// dropLine removes a rejected line. Its route fails closed if the line affects routing or access.
 func (c *converter) dropLine(l outputLine, reason string) {
 	t, from := l.table, l.table.sources
 	if l.entry != nil && l.entry.sources != nil {
@@ -84,7 +83,7 @@ func (c *converter) dropLine(l outputLine, reason string) {
 	}
 }
 
-// widenAndFailClosed closes a rule whose path or condition is rejected, together with the requests around it.
+// widenAndFailClosed removes a rule's invalid path or condition, and denies the wider match.
 func (r *rule) widenAndFailClosed(rejected *tableEntry, reason string) {
 	if r.condition == "" || rejected != nil && rejected.key == "path" {
 		r.path = "/"
@@ -93,7 +92,7 @@ func (r *rule) widenAndFailClosed(rejected *tableEntry, reason string) {
 	r.failClosedForAll(r.sources, reason)
 }
 
-// failClosedForAll closes the rule on account of several directives.
+// failClosedForAll calls failClosed for each directive in from.
 func (r *rule) failClosedForAll(from []*directive, reason string) {
 	r.markFailedClosed(nil)
 	for _, d := range from {

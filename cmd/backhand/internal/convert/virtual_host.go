@@ -10,27 +10,27 @@ import (
 	"strings"
 )
 
-// site is a virtual host, a server or a frontend.
+// site is an Apache virtual host, an nginx server or an HAProxy frontend.
 type site struct {
 	hosts          []string
-	nameDirectives []*directive  // that say them
+	nameDirectives []*directive  // the directives that declare hosts
 	hostPatterns   []hostPattern // names that route.host cannot express
-	domains        []string      // nginx's .example.com, which is ignored if either of its names is taken
-	isDenyStub     bool          // it closes the names of another site, and is never the default
+	domains        []string      // nginx's .example.com; ignored if either name is taken
+	isDenyStub     bool          // only denies another site's hosts; never the default site
 	addresses      []siteAddress
-	rules          []*rule // the first that matches counts; the last matches all
+	rules          []*rule // the first match wins; the last rule matches all requests
 }
 
-// siteAddress is where a site takes requests.
+// siteAddress is an address on which a site accepts requests.
 type siteAddress struct {
-	addr       netip.AddrPort // without an address: all
+	addr       netip.AddrPort // a zero Addr means all addresses
 	isDefault  bool
 	isHostName bool // the source has a host name in place of the address, so only the port is known
 	source     *directive
 }
 
-// addHostNameAddress records an address that the source gives as a host name. The site gets no routes for it,
-// but separateAddresses keeps its denied requests from going to another site.
+// addHostNameAddress records a listen address given as a host name. The site gets no routes for it,
+// but resolveAddressBasedSites keeps its denied requests from going to another site.
 func (s *site) addHostNameAddress(at netip.AddrPort, d *directive) {
 	if at.Port() != 0 {
 		s.addresses = append(s.addresses, siteAddress{addr: netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port()), isHostName: true, source: d})
@@ -75,7 +75,7 @@ func (s *site) hostPatternRules() (rules []*rule) {
 			when = ""
 		}
 		switch {
-		case ok && !strings.Contains(p.expr, `\$`): // an escaped $ comes from a variable in the name
+		case ok && !strings.Contains(p.expr, `\$`): // an escaped $ was a variable
 			for _, r := range s.rules {
 				copied := r.clone(r.and(when))
 				copied.sourceRule, copied.sources = r, append(slices.Clip(r.sources), p.source)
@@ -103,7 +103,7 @@ func (c *converter) claimsHost(s *site, host string) bool {
 		}))
 }
 
-// parseListenAddress reads "80", "*:80", ":::80", "[::]:80", "10.0.0.1:80" and "10.0.0.1".
+// parseListenAddress parses "80", "*:80", ":::80", "[::]:80", "10.0.0.1:80" and "10.0.0.1".
 func parseListenAddress(text string) (netip.AddrPort, bool) {
 	host, digits := text, "80"
 	if i := strings.LastIndexByte(text, ':'); i >= 0 && !strings.HasSuffix(text, "]") {
@@ -121,7 +121,7 @@ func parseListenAddress(text string) (netip.AddrPort, bool) {
 
 const reasonInvalidAddress = "want an IP address and one port"
 
-// getOrAddListener returns the [[listen]] for an address. That for all addresses stands for the others of its port.
+// getOrAddListener returns the [[listen]] for at. A wildcard listener absorbs others on its port.
 func (c *converter) getOrAddListener(at netip.AddrPort, d *directive) *table {
 	if all := netip.AddrPortFrom(netip.Addr{}, at.Port()); c.listeners[all] != nil {
 		at = all
@@ -148,8 +148,7 @@ func (c *converter) getOrAddListener(at netip.AddrPort, d *directive) *table {
 	return t
 }
 
-// setClientCA sets the CA for client certificates. Routes do not tell the listeners of a port apart,
-// so a port can have only one.
+// setClientCA sets the CA for client certificates. Routes match only the port, so each has one CA.
 func (c *converter) setClientCA(t *table, file string, d *directive) {
 	address := t.get("address")
 	for _, o := range c.tables {
@@ -166,7 +165,7 @@ func (c *converter) addCertificate(t *table, cert, key string, from ...*directiv
 	t.addToList("certificates", fmt.Sprintf("{ cert = %s, key = %s }", tomlString(c.absPath(cert)), tomlString(c.absPath(key))), from...)
 }
 
-// setMinTLSVersion sets the lowest of TLS by those that are allowed.
+// setMinTLSVersion sets min_tls from the protocol versions that d allows.
 func setMinTLSVersion(t *table, d *directive, allowsOldTLS, allowsTLS12 bool) {
 	switch {
 	case d == nil:
@@ -187,16 +186,16 @@ func (s *site) ports() (ports []uint16) {
 	return slices.Compact(ports)
 }
 
-// matchesWildcardOf reports whether a pattern of another site has one of its hosts.
+// matchesWildcardOf reports whether a wildcard host of other matches one of the hosts of s.
 func (s *site) matchesWildcardOf(other *site) bool {
 	return s != other && slices.ContainsFunc(other.hosts, func(pattern string) bool {
 		return pattern[0] == '*' && slices.ContainsFunc(s.hosts, func(host string) bool { return strings.HasSuffix(host, pattern[1:]) })
 	})
 }
 
-// resolveAddressBasedSites handles sites that differ from others only by their address, which routes
-// ignore. A site on an inner address must not become public, and the requests that a site denies
-// must not go to another site instead.
+// resolveAddressBasedSites handles sites that differ from others only by their address, which
+// routes ignore. A site on a private address must not become public, and the requests that a site
+// denies must not go to another site instead.
 func (c *converter) resolveAddressBasedSites() {
 	const reason = "routes match by port and host, not by address"
 	binds := map[*site][]siteAddress{}
@@ -241,7 +240,7 @@ func (c *converter) resolveAddressBasedSites() {
 	c.sites = append(stubs, c.sites...)
 }
 
-// writeSites makes the routes. At each port one site also has the hosts that no other names.
+// writeSites generates the routes. On each port, a default site also gets all unclaimed hosts.
 func (c *converter) writeSites() error {
 	c.tables, c.routeBytes = slices.DeleteFunc(c.tables, func(t *table) bool { return t.sourceRule != nil }), 0
 	defaults, open := map[uint16]*site{}, map[uint16]bool{}
@@ -264,7 +263,7 @@ func (c *converter) writeSites() error {
 	for _, s := range defaults {
 		byPort = byPort || slices.ContainsFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
 	}
-	earlier := map[uint16]*site{} // the names that earlier sites have taken
+	earlier := map[uint16]*site{} // host names claimed by earlier sites, by port
 	for _, s := range c.sites {
 		var groups []routeGroup
 		add := func(hosts []string, port uint16, rules []*rule) {
@@ -309,7 +308,7 @@ func (c *converter) writeSites() error {
 	return nil
 }
 
-// routeGroup is the rules for some hosts, or for all others, on some ports.
+// routeGroup holds the rules shared by some hosts and ports. Nil hosts means all other hosts.
 type routeGroup struct {
 	hosts []string
 	ports []uint16
@@ -332,7 +331,7 @@ func (c *converter) writeRoutes(s *site, rules []*rule, hosts []string, ports []
 	}
 }
 
-// ensureCertificate sees to it that a listener for TLS never speaks plain text.
+// ensureCertificate adds a placeholder if t has no certificate, so it never serves plain HTTP.
 func (c *converter) ensureCertificate(t *table, d *directive) {
 	if t.get("certificates") == "" {
 		c.addCertificate(t, "/etc/backhand/www.pem", "/etc/backhand/www.key", d)
@@ -340,7 +339,6 @@ func (c *converter) ensureCertificate(t *table, d *directive) {
 	}
 }
 
-// enableAccessLog has one written, in a file of the agent's own.
 func (c *converter) enableAccessLog(d *directive) {
 	c.getOrAddTable("[log]").set("access", `"/var/log/backhand/access.log"`, d)
 	d.addNote(Approximated, "there is one access log for all sites, in the combined format")

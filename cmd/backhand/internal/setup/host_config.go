@@ -13,14 +13,14 @@ import (
 	"text/template"
 )
 
-// HostConfig is what a host is to be.
+// HostConfig holds the choices from which a host's first configuration file is generated.
 type HostConfig struct {
 	Cluster, Farm string
 	Address       netip.AddrPort
 	Accept        []netip.Prefix
-	Peers         []string // none: multicast
-	KeyFile       string   // "": no keys
-	Origin        string   // "": it serves nothing itself
+	Peers         []string // empty to use multicast
+	KeyFile       string   // empty for a cluster without keys
+	Origin        string   // empty if the host has no web server
 	Balancer      bool
 	NoClients     bool // only other agents may send requests
 	Shared        []string
@@ -78,27 +78,27 @@ shared = {{toml .}}
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
 `))
 
-// tomlValue writes a string or a list of them, for which JSON is TOML.
+// tomlValue encodes a string or a list of strings. For these types, JSON is valid TOML.
 func tomlValue(v any) (string, error) {
 	text, err := json.Marshal(v)
 	return string(text), err
 }
 
-// TOML returns the configuration.
+// TOML returns the contents of the configuration file.
 func (w HostConfig) TOML() string {
 	var b strings.Builder
-	_ = configTemplate.Execute(&b, w) // strings always can be written
+	_ = configTemplate.Execute(&b, w) // writing to a strings.Builder cannot fail
 	return b.String()
 }
 
-// KeyGroup may read the keys. Packages make it, and put the agent into it.
+// KeyGroup is the Unix group that may read the key file. Packages create it for the agent's user.
 const KeyGroup = "backhand-keys"
 
-// CreateFile writes a file that is not there yet, with that mode whatever the umask. One of mode 0640 goes to [KeyGroup], if root writes
-// it and there is that group.
+// CreateFile creates a new file with the given mode, regardless of the umask. When root creates a
+// file with mode 0640, its group is set to [KeyGroup], if that group exists.
 func CreateFile(name, text string, mode fs.FileMode) error {
 	if dir := filepath.Dir(name); os.Mkdir(dir, 0o755) == nil {
-		_ = os.Chmod(dir, 0o755) // it is ours
+		_ = os.Chmod(dir, 0o755) // override the umask for the directory just created
 	}
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package setup brings a host into a cluster: it looks at the host, writes its first file, and moves its web server off port 80.
+// Package setup prepares a host to join a cluster. It inspects the host, writes its first
+// configuration file, and moves its web server off port 80.
 package setup
 
 import (
@@ -16,21 +17,21 @@ import (
 	"backhand/gossip/doctor"
 )
 
-// InterfaceAddress is one by which peers could reach this host.
+// InterfaceAddress is a local address at which peers could reach this host.
 type InterfaceAddress struct {
 	netip.Prefix
 	Interface string
 	Multicast bool
 }
 
-// InterfaceAddresses returns those of the interfaces that are up.
+// InterfaceAddresses returns the global unicast addresses of the interfaces that are up.
 func InterfaceAddresses() (all []InterfaceAddress, err error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return nil, fmt.Errorf("list the network interfaces: %w", err)
 	}
 	for _, i := range interfaces {
-		addrs, _ := i.Addrs() // none, of one that has just gone
+		addrs, _ := i.Addrs() // empty if the interface has just been removed
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && i.Flags&net.FlagUp != 0 && p.Addr().IsGlobalUnicast() {
 				all = append(all, InterfaceAddress{p, i.Name, i.Flags&net.FlagMulticast != 0})
@@ -40,10 +41,11 @@ func InterfaceAddresses() (all []InterfaceAddress, err error) {
 	return all, nil
 }
 
-// containerBridgeName are the names of bridges that lead to containerBridgeName and virtual machines of this host, and to no peer.
+// containerBridgeName matches bridges for local containers and VMs, which cannot reach peers.
 var containerBridgeName = regexp.MustCompile(`^(docker|podman|virbr|lx[cd]br|cni|br-[0-9a-f]{12})`)
 
-// GuessAddress returns the address that is most likely meant, if there is one such: of a network, private, of IPv4.
+// GuessAddress returns the most likely cluster address. In order of importance, it prefers no
+// container bridge, a subnet to a single IP, IPv4, and a private range. ok is false on a tie.
 func GuessAddress(all []InterfaceAddress) (best InterfaceAddress, ok bool) {
 	bestScore := -1
 	for _, a := range all {
@@ -60,7 +62,7 @@ func GuessAddress(all []InterfaceAddress) (best InterfaceAddress, ok bool) {
 	return best, ok
 }
 
-// PortOwner returns the name of the program that has a TCP port of this host, or "".
+// PortOwner returns the name of the program that uses a local TCP port, or "" if the port is free.
 func PortOwner(at netip.AddrPort) string {
 	if all := doctor.TCPHolders(at.Port()); len(all) > 0 {
 		name, _, _ := strings.Cut(all[0], " (pid")
@@ -74,7 +76,7 @@ func PortOwner(at netip.AddrPort) string {
 	return "another user's process"
 }
 
-// HTTPStatus returns with which status a server of this host answers a GET.
+// HTTPStatus sends a GET request to url and returns the status code.
 func HTTPStatus(ctx context.Context, url string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -89,7 +91,7 @@ func HTTPStatus(ctx context.Context, url string) (int, error) {
 	return res.StatusCode, res.Body.Close()
 }
 
-// DescribeFirewall says whether rules of this host drop what comes in. It changes none.
+// DescribeFirewall summarizes whether the host's firewall has drop rules. It changes nothing.
 func DescribeFirewall(ctx context.Context, port uint16) string {
 	if os.Geteuid() != 0 {
 		return "unknown: run as root to check"
@@ -118,7 +120,6 @@ func describeFirewallRules(rules string, port uint16) string {
 		name, port)
 }
 
-// runCommand runs a program, and returns what it has printed.
 func runCommand(ctx context.Context, words ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -129,7 +130,7 @@ func runCommand(ctx context.Context, words ...string) (string, error) {
 	return string(out), nil
 }
 
-// Systemctl runs systemctl.
+// Systemctl runs systemctl with the given arguments.
 func Systemctl(ctx context.Context, words ...string) error {
 	_, err := runCommand(ctx, append([]string{"systemctl"}, words...)...)
 	return err

@@ -18,10 +18,10 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 )
 
-// Loopback is where a web server goes.
+// Loopback is the address to which a web server is moved.
 var Loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// WebServerMove takes a web server from port 80 to a port of loopback, and puts the agent in its place.
+// WebServerMove moves a web server from port 80 to a loopback port and gives port 80 to the agent.
 type WebServerMove struct {
 	serverName string
 	newAddr    netip.AddrPort
@@ -29,7 +29,7 @@ type WebServerMove struct {
 	edits      []fileEdit
 }
 
-// The texts that a file of the web server has, one stageMoved the other.
+// The stages that the web server's configuration goes through, in order.
 const (
 	stageOriginal = iota
 	stageBothPorts
@@ -41,7 +41,7 @@ type fileEdit struct {
 	contentByStage [3]string
 }
 
-// PlanMove reads the files of the program that has port 80. It changes nothing.
+// PlanMove reads the configuration of program and plans its move to port. It changes nothing.
 func PlanMove(ctx context.Context, program string, port uint16) (*WebServerMove, error) {
 	server, known := webServers[program]
 	if !known {
@@ -67,7 +67,7 @@ func PlanMove(ctx context.Context, program string, port uint16) (*WebServerMove,
 }
 
 func (m *WebServerMove) planFileEdit(name string) error {
-	file, err := filepath.EvalSymlinks(name) // a link in sites-enabled stays one
+	file, err := filepath.EvalSymlinks(name) // preserve the symlinks in sites-enabled
 	if err != nil || slices.ContainsFunc(m.edits, func(e fileEdit) bool { return e.file == file }) {
 		return err
 	}
@@ -87,15 +87,14 @@ func (m *WebServerMove) planFileEdit(name string) error {
 	return nil
 }
 
-// WriteDiff writes the changes as a diff.
 func (m *WebServerMove) WriteDiff(w io.Writer) {
 	for _, e := range m.edits {
 		fmt.Fprintf(w, "%s", diff.Diff(e.file, []byte(e.contentByStage[stageOriginal]), e.file, []byte(e.contentByStage[stageMoved])))
 	}
 }
 
-// Run moves the web server, and starts the agent's service, whose file has just been written with that text. If a step fails, or the
-// context ends, the agent is stopped and the web server is as it was.
+// Run moves the web server and starts the agent's service. file is the agent's new configuration
+// file and text its contents. On failure or cancellation, Run stops the agent and rolls back.
 func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file, text string) error {
 	if Systemctl(ctx, "is-active", "--quiet", "backhand.service") == nil {
 		return errors.New("backhand.service is already running: stop it first; nothing was moved")
@@ -109,7 +108,7 @@ func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file, text string)
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
-	_ = Systemctl(ctx, "disable", "--now", "backhand.service") // that there is no such unit may be what has failed
+	_ = Systemctl(ctx, "disable", "--now", "backhand.service") // may fail if the unit is missing
 	if rollbackErr := m.rollBack(ctx); rollbackErr != nil {
 		return fmt.Errorf("%w\n"+
 			"the rollback also failed: %w\n"+
@@ -126,7 +125,7 @@ func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file, text st
 	if err != nil {
 		return fmt.Errorf("cannot verify the move, because %s does not respond: %w", localSiteURL, err)
 	}
-	// An agent needs one port to start: until port 80 is free, it gets one for the trial.
+	// The agent needs a listener to start, so it gets a temporary port until port 80 is free.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -168,7 +167,7 @@ func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file, text st
 	return nil
 }
 
-// checkPortReleased says whether port 80 is free, or the agent has taken it by itself.
+// checkPortReleased returns nil if port 80 is free or the agent has already bound it.
 func (m *WebServerMove) checkPortReleased() error {
 	if ln, err := net.Listen("tcp", ":80"); err == nil {
 		return ln.Close()
@@ -197,7 +196,7 @@ func (m *WebServerMove) backUpFiles(in string) (string, error) {
 	return dir, err
 }
 
-// applyStage has the web server run by the texts of a stage.
+// applyStage writes and tests the web server's configuration for a stage, and reloads the server.
 func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
 	for _, e := range m.edits {
 		err = errors.Join(err, replaceFile(e.file, e.contentByStage[stage]))
@@ -208,13 +207,14 @@ func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
 	if err != nil {
 		return err
 	}
-	return Systemctl(ctx, "reload-or-restart", m.serverName+".service") // Apache ends when it cannot open a port
+	// Apache exits if it cannot bind a port.
+	return Systemctl(ctx, "reload-or-restart", m.serverName+".service")
 }
 
 func (m *WebServerMove) rollBack(ctx context.Context) error {
 	var applied time.Time
 	return retryUntilSuccess(ctx, func() error {
-		if time.Since(applied) > 3*time.Second { // again: a web server that is still reloading may miss the signal
+		if time.Since(applied) > 3*time.Second { // a reloading server may miss the signal
 			if err := m.applyStage(ctx, stageOriginal); err != nil {
 				return err
 			}
@@ -228,7 +228,7 @@ func (m *WebServerMove) rollBack(ctx context.Context) error {
 	})
 }
 
-// replaceFile gives a file another text, whole or not at all. It keeps its owner and mode.
+// replaceFile atomically replaces the contents of a file, and preserves its owner and mode.
 func replaceFile(file, text string) error {
 	info, err := os.Stat(file)
 	if now, _ := os.ReadFile(file); err != nil || string(now) == text {
@@ -251,7 +251,7 @@ func waitForStatus(ctx context.Context, url string, want int) error {
 	})
 }
 
-// retryUntilSuccess tries for 20 s.
+// retryUntilSuccess calls try until it succeeds, ctx is canceled or 20 seconds have passed.
 func retryUntilSuccess(ctx context.Context, try func() error) error {
 	for end := time.Now().Add(20 * time.Second); ; time.Sleep(25 * time.Millisecond) {
 		if err := try(); err == nil || ctx.Err() != nil || time.Now().After(end) {

@@ -8,17 +8,18 @@ import (
 	"strings"
 )
 
-// A webServer is one whose files can be changed for a move. What is not plain is refused, and left to a person.
+// webServer describes how to edit a server's configuration. Ambiguous configurations are rejected.
 type webServer struct {
-	listFilesCommand  []string       // the command that names its files
-	filePattern       *regexp.Regexp // finds them in what that prints
+	listFilesCommand  []string       // prints the names of the configuration files
+	filePattern       *regexp.Regexp // extracts the names from that output
 	configTestCommand []string
-	// rewrite returns a file by which it listens at that port of loopback and, with keep, still at port 80. It also makes it take the
-	// client's address from the agent: else everybody would come from 127.0.0.1, and get what is meant for this host alone.
+	// rewrite edits a file to listen on the loopback port and, if keep is set, still on port 80. It
+	// also makes the server trust X-Forwarded-For from the agent. Otherwise every client would
+	// appear as 127.0.0.1 and could access local-only resources.
 	rewrite func(text string, port uint16, keep bool) (string, error)
 }
 
-// webServers has them by the name of program and unit.
+// webServers is keyed by program name, which is also the name of the systemd unit.
 var webServers = map[string]webServer{
 	"nginx": {[]string{"nginx", "-T"}, regexp.MustCompile(`(?m)^# configuration file (/.*):$`), []string{"nginx", "-t"}, rewriteNginx},
 	"apache2": {
@@ -32,8 +33,8 @@ var webServers = map[string]webServer{
 var errRealIPConfigured = errors.New(
 	"it already reads the client address from a proxy, which you must list in proxy.trusted_proxies")
 
-// isWildcardPort80 reports whether an address to listen at has port 80. It is an error if that is not on all addresses: at one port of
-// loopback, sites would meet that were kept apart.
+// isWildcardPort80 reports whether a listen address is port 80 on all addresses. Port 80 on a
+// specific address is an error, because one loopback port would merge sites that were separate.
 func isWildcardPort80(address string) (bool, error) {
 	switch {
 	case slices.Contains([]string{"80", "*:80", "0.0.0.0:80", "[::]:80", "_default_:80"}, address):
@@ -52,10 +53,10 @@ var (
 
 func rewriteNginx(text string, port uint16, keepPort80 bool) (string, error) {
 	var out strings.Builder
-	var words []string            // of the directive under way
-	begin, done := 0, 0           // where it begins; how much of the text is in out
-	moved := false                // this server has its new port
-	depth, noListenDepth := 0, -1 // of braces; that of a server in which no listen has been seen
+	var words []string            // of the current directive
+	begin, done := 0, 0           // offset of that directive; bytes of text copied to out
+	moved := false                // the current server block already has its new port
+	depth, noListenDepth := 0, -1 // brace depth; depth of a server block with no listen yet
 	for _, at := range nginxToken.FindAllStringIndex(text, -1) {
 		token := text[at[0]:at[1]]
 		if token[0] == '#' {
@@ -104,7 +105,7 @@ func rewriteNginx(text string, port uint16, keepPort80 bool) (string, error) {
 	return out.String() + text[done:], nil
 }
 
-// rewriteNginxListen returns what takes the place of a listen with these arguments; "" if it is of another port.
+// rewriteNginxListen returns the replacement for a port 80 listen directive, or "" for others.
 func rewriteNginxListen(arguments []string, port uint16) (string, error) {
 	if isPort80, err := isWildcardPort80(arguments[0]); !isPort80 {
 		return "", err
@@ -167,12 +168,13 @@ func rewriteApache(text string, port uint16, keepPort80 bool) (string, error) {
 	return out.String(), nil
 }
 
-// rewriteVirtualHostAddresses returns the new addresses of a virtual host; nil if they stay.
+// rewriteVirtualHostAddresses returns the new addresses of a <VirtualHost>, or nil if unchanged.
 func rewriteVirtualHostAddresses(old []string, port uint16, keepPort80 bool) (addresses []string, err error) {
 	found := false
 	for _, a := range old {
 		isPort80, err := isWildcardPort80(a)
-		if err != nil && !slices.Contains([]string{"*", "*:*", "_default_", "_default_:*"}, a) { // these take any port
+		// These addresses match any port.
+		if err != nil && !slices.Contains([]string{"*", "*:*", "_default_", "_default_:*"}, a) {
 			return nil, err
 		}
 		if found = found || isPort80; keepPort80 || !isPort80 {
