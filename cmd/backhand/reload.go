@@ -17,7 +17,8 @@ func reloadCommand() *cli.Command {
 		Description: "Applies the whole configuration file. If it has errors, they are printed " +
 			"and the agent keeps the old configuration. The reload is also rejected if the new " +
 			"keys would cut this agent off from other nodes in either direction. Those nodes are " +
-			"listed; use --yes to reload anyway.",
+			"listed; use --yes to reload anyway. After a successful reload, warnings about the " +
+			"configuration are printed to standard error.",
 		Flags: agentClientFlags(&cli.BoolFlag{
 			Name:  "yes",
 			Usage: "reload even if the new keys cut off other nodes",

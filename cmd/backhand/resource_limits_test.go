@@ -24,7 +24,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-var siegeKills = flag.Int("kills", 30, "how often TestKilledAgainAndAgain kills the agent")
+var siegeKills = flag.Int("kills", 30, "how often TestRepeatedKills kills the agent")
 
 // smallDisk returns the path of a file system of 1 MiB, which is mounted in a namespace of its own.
 func smallDisk(h *installed) string {

@@ -23,7 +23,7 @@ import (
 	"backhand/status"
 )
 
-var upgradeRounds = flag.Int("upgrades", 2, "how many upgrades TestUpgradeBehindADownload makes")
+var upgradeRounds = flag.Int("upgrades", 2, "how many upgrades TestUpgradeDuringDownload makes")
 
 func TestUpgradeDuringDownload(t *testing.T) {
 	lab.Long(t)
