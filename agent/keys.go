@@ -141,7 +141,7 @@ func (k *keyManager) checkKeysCompatible(keys *status.Keys) error {
 		return nil
 	}
 	return fmt.Errorf("these keys would cut this agent off from other agents: %s; %s; "+
-		"use 'backhand reload --yes' to apply them anyway", lost, wire.Steps)
+		"use 'backhand reload --yes' to apply them anyway", lost, keyRolloutAdvice)
 }
 
 // reportInvalidFile logs and records a finding that the changed key file is unusable.
@@ -220,3 +220,5 @@ func (w *keyFileWatcher) shouldRead(file string, now fileStamp) bool {
 	w.lastRead = now
 	return w.file != ""
 }
+
+const keyRolloutAdvice = "add or rotate keys in three steps, as keys.md in the manual describes"

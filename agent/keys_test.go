@@ -257,7 +257,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 			return nil
 		})
 	}
-	const lost = "these keys would cut this agent off from other agents: www1, www3; " + wire.Steps
+	const lost = "these keys would cut this agent off from other agents: www1, www3; " + keyRolloutAdvice
 	c.step("the first key in the mode that keys have by themselves", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one))
 		c.write(1, "enforce")

@@ -32,19 +32,19 @@ func readInherit(s *section) proxy.Inheritance {
 
 // checkAccess analyzes the routes with the proxy's own router, so they must be free of errors.
 func (p *parser) checkAccess() {
-	if len(p.Errors()) > 0 {
+	if len(p.Mistakes()) > 0 {
 		return
 	}
 	for i, r := range p.cfg.Route {
 		if r.Farm == "" && r.Name == "" && r.Redirect == "" && r.Answer == 0 && r.Rules.IsZero() {
-			p.Errorf(p.routeTables[i].Line(), "this route has no farm and no rule: "+
+			p.Wrong(p.routeTables[i].Line(), "this route has no farm and no rule: "+
 				"add one, or set inherit = false to drop the access rules of the enclosing routes")
 			return
 		}
 	}
 	site, err := p.routingSite()
 	if err != nil {
-		p.Errorf(1, "%v", err)
+		p.Wrong(1, "%v", err)
 		return
 	}
 	for _, b := range site.Bypasses() {
@@ -56,7 +56,7 @@ func (p *parser) checkAccess() {
 		r, s := &p.cfg.Route[i], p.routeTables[i]
 		if r.Farm == "" && s.Has("chain") {
 			if r.InheritedFarms = site.Routes.Farms(i); r.InheritedFarms == nil {
-				p.Errorf(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
+				p.Wrong(s.LineOf("chain"), "route.chain has no farm to choose from, because no "+
 					`enclosing route names one: add farm = "NAME" to this route`)
 			}
 		}
@@ -135,13 +135,13 @@ type AccessWarning struct {
 }
 
 func (p *parser) warnWithRemedy(line int, problem, remedy string) {
-	p.Warnf(line, "%s: %s", problem, remedy)
+	p.Odd(line, "%s: %s", problem, remedy)
 }
 
 // warnAccess adds a warning that a running agent also reports as a finding.
 func (p *parser) warnAccess(line int, problem, remedy string) {
 	p.warnWithRemedy(line, problem, remedy)
-	text := Mistake(p.Format(line, "%s: %s", []any{problem, remedy})).String()
+	text := Mistake(p.At(line, "%s: %s", []any{problem, remedy})).String()
 	p.cfg.Access.Warnings = append(p.cfg.Access.Warnings, AccessWarning{text, remedy})
 }
 
@@ -154,7 +154,7 @@ func (p *parser) warnMisplacedSettings() {
 	}
 	for _, s := range owners {
 		for _, name := range []string{"request_headers", "response_headers"} {
-			if _, known := p.KnownKeys[s.FullKey(name)]; !known || !s.Has(name) || s.Get(name) == nil {
+			if _, known := p.Asked[s.FullKey(name)]; !known || !s.Has(name) || s.Get(name) == nil {
 				continue
 			}
 			if v := s.Get(name); v.Raw != nil || v.IsList {
@@ -162,7 +162,7 @@ func (p *parser) warnMisplacedSettings() {
 			}
 			table := s.Section(name)
 			for _, key := range table.Keys() {
-				if _, isSetting := p.KnownKeys[s.FullKey(key)]; !isSetting || table.LineOf(key) == table.Line() {
+				if _, isSetting := p.Asked[s.FullKey(key)]; !isSetting || table.LineOf(key) == table.Line() {
 					continue
 				}
 				warn := p.warnWithRemedy

@@ -65,7 +65,7 @@ func (p *parser) readACME(s *section) {
 	var ok bool
 	if a.Directory, ok = s.String("directory", letsEncryptURL); ok {
 		if u, err := url.Parse(a.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
-			p.Errorf(s.LineOf("directory"),
+			p.Wrong(s.LineOf("directory"),
 				"acme.directory must be an https:// URL without a user name, such as %s", letsEncryptURL)
 		}
 	} else if s.Exists() && !s.Has("directory") {
@@ -73,7 +73,7 @@ func (p *parser) readACME(s *section) {
 	}
 	if text, ok := s.String("email", `"ops@example.com"`); ok {
 		if to, err := mail.ParseAddress(strings.TrimPrefix(text, "mailto:")); err != nil {
-			p.Errorf(s.LineOf("email"),
+			p.Wrong(s.LineOf("email"),
 				`acme.email is %q: use a single email address, such as "ops@example.com"`, text)
 		} else {
 			a.Email = to.Address
@@ -87,13 +87,13 @@ func (p *parser) readACME(s *section) {
 
 	i := slices.IndexFunc(p.listeners, func(l listener) bool { return l.conf.Auto })
 	switch {
-	case p.HasSyntaxError || p.announceOnly:
+	case p.Broken || p.announceOnly:
 	case i < 0 && s.Exists():
-		p.Warnf(s.Line(),
+		p.Odd(s.Line(),
 			`[acme] has no effect: set certificates = ["auto"] in a [[listen]], or remove [acme]`)
 	case i < 0:
 	case !s.Exists():
-		p.Errorf(p.listeners[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
+		p.Wrong(p.listeners[i].section.LineOf("certificates"), `listen.certificates has "auto", but `+
 			"no ACME CA is configured: "+
 			"set [acme] directory = %s for Let's Encrypt (this accepts its terms of service)",
 			letsEncryptURL)
@@ -157,18 +157,18 @@ func (p *parser) collectACMEHosts(first listener) {
 				a.Names = append(a.Names, host)
 				continue
 			}
-			p.Warnf(p.routeTables[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
+			p.Odd(p.routeTables[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
 				"because that requires a fully qualified name without wildcards: "+
 				"list each name, or add a certificate file for it to listen.certificates", host)
 		}
 	}
 	switch line := first.section.LineOf("certificates"); {
 	case len(a.Names) > maxCertificates:
-		p.Errorf(line,
+		p.Wrong(line,
 			`listen.certificates has "auto", and the routes have %d hosts: the maximum is %d`,
 			len(a.Names), maxCertificates)
 	case len(a.Names) == 0 && first.section.IsEmptyList("certificates"):
-		p.Errorf(line, `listen.certificates is "auto", but no route has a host to order a `+
+		p.Wrong(line, `listen.certificates is "auto", but no route has a host to order a `+
 			`certificate for: set host = ["www.example.com"] in a [[route]]`)
 	}
 }
@@ -187,7 +187,7 @@ func isOrderableHost(host string) bool {
 
 func (p *parser) warnACME(s *section) {
 	if !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.port == 80 }) {
-		p.Warnf(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
+		p.Odd(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
 			`add [[listen]] address = ":80", unless port 80 is forwarded to another listener`)
 	}
 }

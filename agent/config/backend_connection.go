@@ -49,7 +49,7 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 	}
 	for _, key := range []string{"ca", "server_name"} {
 		if s.Has(key) {
-			p.Warnf(s.LineOf(key),
+			p.Odd(s.LineOf(key),
 				"%s has no effect, because no server here uses https: remove it, or use https://",
 				s.FullKey(key))
 		}
@@ -64,7 +64,7 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 	}
 	name, ok := s.String("server_name", `"app.internal"`)
 	if ok && !isHost(name) {
-		p.Errorf(s.LineOf("server_name"),
+		p.Wrong(s.LineOf("server_name"),
 			`%s is %q: use a host name or an IP address, such as "app.internal"`,
 			s.FullKey("server_name"), name)
 	}
@@ -76,7 +76,7 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	line, key := s.LineOf(name), s.FullKey(name)
 	if !path.IsAbs(file) {
-		p.Errorf(line, "%s is %q: use an absolute path", key, file)
+		p.Wrong(line, "%s is %q: use an absolute path", key, file)
 		return nil
 	}
 	text, err := p.env.ReadFile(file)
@@ -86,7 +86,7 @@ func (p *parser) readCAFile(s *section, name, file string) *x509.CertPool {
 	}
 	certs, err := parseCertificates(text)
 	if err != nil {
-		p.Errorf(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
+		p.Wrong(line, "%s %q: %v: use the certificate file of the CA that signed the certificates",
 			key, file, err)
 		return nil
 	}
@@ -112,10 +112,10 @@ func readCheckHost(s *section) string {
 	switch check := s.Get("check"); {
 	case !ok:
 	case !isHost(host):
-		s.Errorf(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
+		s.Wrong(s.LineOf(key), "%s is %q: use a host name with an optional port, such as %s",
 			s.FullKey(key), text, example)
 	case check == nil || strings.EqualFold(fmt.Sprint(check.Raw), tcpHealthCheck):
-		s.Warnf(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
+		s.Odd(s.LineOf(key), "%s sets the Host header of HTTP health checks, "+
 			`and none is configured: set check = "/health"`, s.FullKey(key))
 	}
 	return text

@@ -81,14 +81,14 @@ func (p *parser) readCluster(top *section) {
 	name, ok := readLiteral(top, "cluster", `"web"`)
 	switch {
 	case !ok:
-		if !top.Has("cluster") && !p.HasSyntaxError {
+		if !top.Has("cluster") && !p.Broken {
 			top.ReportMissing("cluster", `"web", the same on all hosts`)
 		}
 	case name == "":
-		p.Errorf(top.LineOf("cluster"),
+		p.Wrong(top.LineOf("cluster"),
 			`cluster is empty: use a name such as "web", the same on all hosts`)
 	case len(name) > maxClusterNameLen:
-		p.Errorf(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
+		p.Wrong(top.LineOf("cluster"), "cluster has %d bytes: the maximum is %d", len(name),
 			maxClusterNameLen)
 	}
 	p.cfg.Cluster = name

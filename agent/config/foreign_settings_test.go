@@ -14,9 +14,9 @@ import (
 func settingNames() map[string]string {
 	const tables = "[[serve]]\n[[farm]]\n[[farm.member]]\n[[route]]\n[[listen]]\n[[mirror]]\n"
 	top := document.Read("f", []byte(tables), nil)
-	p := &parser{Diagnostics: top.Diagnostics, env: host(), registry: candidacy.Builtin(), cfg: &Config{}}
+	p := &parser{Findings: top.Findings, env: host(), registry: candidacy.Builtin(), cfg: &Config{}}
 	p.parse(top)
-	return p.KnownKeys
+	return p.Asked
 }
 
 var codeSpan = regexp.MustCompile("`([^`]+)`")

@@ -53,14 +53,14 @@ func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...O
 			"too large: the maximum is %d bytes", MaxSize)}}
 	}
 	top := document.Read(name, text, env.LookupEnv)
-	top.UnknownKeyHint = foreignSettingHint
-	p := &parser{Diagnostics: top.Diagnostics, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
+	top.Instead = foreignSettingHint
+	p := &parser{Findings: top.Findings, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
 	p.networkFiles = map[string]networkFile{}
 	for _, o := range opts {
 		o(p)
 	}
 	p.parse(top)
-	if err := append(collectErrors(p.Diagnostics), p.otherFileErrors...).orNil(); err != nil {
+	if err := append(collectErrors(p.Findings), p.otherFileErrors...).orNil(); err != nil {
 		return nil, err
 	}
 	for _, w := range p.Warnings() {
@@ -81,7 +81,7 @@ type section = document.Section
 
 // parser holds the state for parsing one configuration file.
 type parser struct {
-	*document.Diagnostics
+	*document.Findings
 	otherFileErrors []Mistake // errors in referenced files, in the order found
 
 	env                 Env
@@ -146,7 +146,7 @@ func (p *parser) parse(top *section) {
 	p.readCookie(top.Section("cookie"))
 	p.readMirrors(top.Sections("mirror"))
 	p.resolveRewriteTargets()
-	if !p.HasSyntaxError { // after a syntax error, tables may be missing or misread
+	if !p.Broken { // after a syntax error, tables may be missing or misread
 		top.ReportUnknownKeys()
 		p.checkNode()
 		p.checkSourceFamily()
@@ -187,15 +187,15 @@ func readConfigFile(path string) ([]byte, error) {
 // checkRequiredForMode reports missing settings that [ForRun] or [ForAnnounce] requires.
 func (p *parser) checkRequiredForMode(top *section) {
 	if p.forRun && (!top.Has("listen") || top.IsEmptyList("listen")) && p.athenaTable == nil {
-		p.Errorf(1, "there is no [[listen]], so the agent cannot accept requests: "+
+		p.Wrong(1, "there is no [[listen]], so the agent cannot accept requests: "+
 			`add [[listen]] address = ":80"; only 'backhand announce' runs without one`)
 	}
 	if p.announceOnly && len(p.serveTables) == 0 {
-		p.Errorf(1, "there is no [[serve]], so there is nothing to announce: "+
+		p.Wrong(1, "there is no [[serve]], so there is nothing to announce: "+
 			`add [[serve]] farm = "web", origin = "http://127.0.0.1:80"`)
 	}
 	if p.announceOnly && !p.sendsBeats() && !p.reportsLoadExternally() {
-		p.Errorf(p.gossipTable.Line(), "there is no gossip.send and no gossip.peers, "+
+		p.Wrong(p.gossipTable.Line(), "there is no gossip.send and no gossip.peers, "+
 			`so beats have no destination: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 }
@@ -222,11 +222,11 @@ func (p *parser) addWarnings() {
 
 // CheckSyntax returns the TOML syntax errors in text, with suggested fixes, as *[Errors], or nil.
 func CheckSyntax(name string, text []byte) error {
-	return collectErrors(document.Read(name, text, nil).Diagnostics).orNil()
+	return collectErrors(document.Read(name, text, nil).Findings).orNil()
 }
 
-func collectErrors(f *document.Diagnostics) (all Errors) {
-	for _, m := range f.Errors() {
+func collectErrors(f *document.Findings) (all Errors) {
+	for _, m := range f.Mistakes() {
 		all = append(all, Mistake(m))
 	}
 	return all

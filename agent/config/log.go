@@ -29,7 +29,7 @@ func (p *parser) readLog(s *section) {
 	level := s.Enum("level", "info", "debug", "info", "warn", "error")
 	_ = l.Level.UnmarshalText([]byte(level)) // slog knows all four names
 	if s.Has("format") && !s.Has("access") {
-		p.Warnf(s.LineOf("format"),
+		p.Odd(s.LineOf("format"),
 			`log.format has no effect without log.access: set access = "/var/log/backhand/access.log"`)
 	}
 	s.ReportUnknownKeys()
@@ -40,18 +40,18 @@ func (p *parser) readAccessLogPath(s *section) string {
 	switch {
 	case !ok || text == "" || text == "-":
 	case !path.IsAbs(text):
-		p.Errorf(s.LineOf("access"),
+		p.Wrong(s.LineOf("access"),
 			`log.access is %q: use an absolute path, or "-" for standard output`, text)
 	case strings.HasSuffix(text, "/"):
-		p.Errorf(s.LineOf("access"),
+		p.Wrong(s.LineOf("access"),
 			`log.access is %q, a directory: add a file name, such as "%saccess.log"`, text, text)
 	default:
 		if strings.ContainsAny(text, "%$") {
-			p.Warnf(s.LineOf("access"), "log.access is %q, in which %% and $ are not expanded: "+
+			p.Odd(s.LineOf("access"), "log.access is %q, in which %% and $ are not expanded: "+
 				"use a fixed name, and let logrotate add the date", text)
 		}
 		if err := p.env.Writable(text); err != nil {
-			p.Warnf(s.LineOf("access"), "log.access %q is not writable, so log lines are lost: %v: "+
+			p.Odd(s.LineOf("access"), "log.access %q is not writable, so log lines are lost: %v: "+
 				"give the agent's user write access to the file or its directory", text, err)
 		}
 	}

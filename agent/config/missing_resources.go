@@ -32,11 +32,11 @@ func Elsewhere() Option { return func(p *parser) { p.lenient, p.inspectOnly = tr
 // reportAbsent records a missing resource, as a warning in lenient mode and otherwise as an error.
 func (p *parser) reportAbsent(line int, a Absent, format string, args ...any) {
 	if !p.lenient {
-		p.Errorf(line, format, args...)
+		p.Wrong(line, format, args...)
 		return
 	}
-	p.Warnf(line, format, args...)
-	a.Mistake = Mistake(p.Format(line, format, args))
+	p.Odd(line, format, args...)
+	a.Mistake = Mistake(p.At(line, format, args))
 	p.cfg.Absent = append(p.cfg.Absent, a)
 }
 
@@ -117,7 +117,7 @@ func (p *parser) reportUnreadable(s *section, name, file string, err error) {
 	line, key := s.LineOf(name), s.FullKey(name)
 	x, known := securityFiles[key]
 	if !known {
-		p.Errorf(line, text, key, err)
+		p.Wrong(line, text, key, err)
 		return
 	}
 	a := Absent{What: key, Closes: x.consequence, file: file}

@@ -56,7 +56,7 @@ func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.P
 		for _, w := range words {
 			x, err := parseNetwork(w)
 			if err != nil {
-				p.Errorf(it.Line, "%s: %v", key, err)
+				p.Wrong(it.Line, "%s: %v", key, err)
 				continue
 			}
 			if isTemplate(it.Text) {
@@ -112,17 +112,17 @@ func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
 	a := x.Addr()
 	switch bare := x.IsSingleIP() && !strings.Contains(it.Text, "/"); {
 	case x.Bits() == 0 && strings.Trim(it.Text, "0.:/[]") != "":
-		p.Warnf(it.Line, "%s has %q, which matches all addresses: "+
+		p.Odd(it.Line, "%s has %q, which matches all addresses: "+
 			"put the network's prefix length after the /, or use %q if this is intended", key,
 			it.Text, x)
 	case !bare:
 	// The unspecified address matches clients of a Unix socket.
 	case a.IsUnspecified() && p.hasUnixListener && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"):
 	case a.IsUnspecified():
-		p.Warnf(it.Line, "%s has %q, a single address that matches no client: "+
+		p.Odd(it.Line, "%s has %q, a single address that matches no client: "+
 			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, key, it.Text, a)
 	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(it.Text, "::"):
-		p.Warnf(it.Line, "%s has %q, which is a single address, not a network: "+
+		p.Odd(it.Line, "%s has %q, which is a single address, not a network: "+
 			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, key, it.Text,
 			x)
 	}

@@ -17,12 +17,12 @@ import (
 // parseOneTable opens a single table, for commands that must work despite errors elsewhere.
 func parseOneTable(name string, text []byte, env Env, table string) (*parser, *section) {
 	top := document.Read(name, text, env.LookupEnv)
-	return &parser{Diagnostics: top.Diagnostics, env: env}, top.Section(table)
+	return &parser{Findings: top.Findings, env: env}, top.Section(table)
 }
 
 // firstError returns the first recorded error, if any, and suggests flag as an alternative.
 func (p *parser) firstError(flag string) error {
-	if all := p.Errors(); len(all) > 0 {
+	if all := p.Mistakes(); len(all) > 0 {
 		return fmt.Errorf("%v (use %s without the configuration file)", Mistake(all[0]), flag)
 	}
 	return nil

@@ -31,7 +31,7 @@ func (c portClaim) conflictsWith(o portClaim) bool {
 func (p *parser) checkPortConflicts() {
 	for _, l := range p.listeners {
 		if file, isUnix := l.conf.UnixPath(); isUnix && p.cfg.Node.StateDir != "" && file == path.Join(p.cfg.Node.StateDir, "control.sock") {
-			p.Errorf(l.section.LineOf("address"),
+			p.Wrong(l.section.LineOf("address"),
 				"listen.address %q is the agent's control socket: use another path", l.text)
 		}
 	}
@@ -47,7 +47,7 @@ func (p *parser) checkPortConflicts() {
 		}
 		for _, o := range others {
 			if c.conflictsWith(o) {
-				p.Errorf(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
+				p.Wrong(s.LineOf(key), "gossip.memberlist.%s needs port %d on %v (%s), "+
 					"which conflicts with %s: set %s to another port", key, port, m.Bind.Addr(),
 					protocol, o.owner, key)
 				return

@@ -34,14 +34,14 @@ func reference(t *testing.T) (rows map[string]referenceRow, defaults map[string]
 	t.Helper()
 	top := document.Read("every table", []byte(everyTable), nil)
 	p := &parser{
-		Diagnostics: top.Diagnostics, env: withAnyFile(t, host("10.58.4.1/24")),
+		Findings: top.Findings, env: withAnyFile(t, host("10.58.4.1/24")),
 		registry: candidacy.Builtin(), cfg: &Config{},
 	}
 	p.parse(top)
-	if len(p.KnownKeys) < 100 {
-		t.Fatalf("the parser looked up only %d settings", len(p.KnownKeys))
+	if len(p.Asked) < 100 {
+		t.Fatalf("the parser looked up only %d settings", len(p.Asked))
 	}
-	return referenceRows(t), p.KnownKeys
+	return referenceRows(t), p.Asked
 }
 
 func referenceRows(t *testing.T) map[string]referenceRow {

@@ -38,7 +38,7 @@ type Serve struct {
 func (p *parser) readServe(s *section) {
 	v := Serve{Farm: p.readFarmName(s, "farm")}
 	if slices.ContainsFunc(p.cfg.Serve, func(o Serve) bool { return v.Farm != "" && o.Farm == v.Farm }) {
-		p.Errorf(s.LineOf("farm"), "serve.farm %q is served twice: remove one [[serve]]", v.Farm)
+		p.Wrong(s.LineOf("farm"), "serve.farm %q is served twice: remove one [[serve]]", v.Farm)
 	}
 	if v.Origin = readServerURL(s, "origin"); !s.Has("origin") {
 		s.ReportMissing("origin", `"http://127.0.0.1:8080"`)
@@ -48,7 +48,7 @@ func (p *parser) readServe(s *section) {
 	v.Workers = s.Integer("workers", 0, 1, maxWorkers)
 	var ok bool
 	if v.Check, ok = s.String("check", `"/health"`); ok && !isRequestTarget(v.Check) {
-		p.Errorf(s.LineOf("check"),
+		p.Wrong(s.LineOf("check"),
 			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}
 	v.CheckHost = readCheckHost(s)
@@ -59,10 +59,10 @@ func (p *parser) readServe(s *section) {
 	v.OverloadProtection = s.BoolOr("overload_protection", !s.Has("connections"))
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
-		p.Errorf(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
+		p.Wrong(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
 	}
 	if v.Default && slices.ContainsFunc(p.cfg.Serve[:len(p.cfg.Serve)-1], func(o Serve) bool { return o.Default }) {
-		p.Errorf(s.LineOf("default"), "serve.default is set twice: set it in only one [[serve]]")
+		p.Wrong(s.LineOf("default"), "serve.default is set twice: set it in only one [[serve]]")
 	}
 	s.ReportUnknownKeys()
 }
@@ -80,7 +80,7 @@ func (p *parser) checkProxyLoops() {
 	}
 	for i, s := range p.cfg.Serve {
 		if l := p.ownListenerFor(s.Origin); l != "" {
-			p.Errorf(p.serveTables[i].LineOf("origin"), "serve.origin %v points to this agent, which "+
+			p.Wrong(p.serveTables[i].LineOf("origin"), "serve.origin %v points to this agent, which "+
 				"listens on %q: use the web server's address, and run the web server on another port",
 				s.Origin, l)
 		}
@@ -88,7 +88,7 @@ func (p *parser) checkProxyLoops() {
 	for i, f := range p.cfg.Farm {
 		for j, m := range f.Member {
 			if l := p.ownListenerFor(m.URL); l != "" {
-				p.Errorf(p.memberTables[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
+				p.Wrong(p.memberTables[i][j].LineOf("url"), "farm.member.url %v points to this agent, "+
 					"which listens on %q: use a [[serve]] for this host's web server", m.URL, l)
 			}
 		}
@@ -107,7 +107,7 @@ func (p *parser) warnCapacity() {
 		if a, err := netip.ParseAddr(s.Origin.Hostname()); err == nil && !p.env.isLocalAddr(a.Unmap()) {
 			continue // the origin is on another host
 		}
-		p.Warnf(p.serveTables[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
+		p.Odd(p.serveTables[i].LineOf("capacity"), "serve.capacity %v is more than %v times this host's "+
 			"CPU count of %v: capacity is the number of concurrent requests that the origin "+
 			"handles at full speed, not its number of workers; in simulation, a capacity of 150 "+
 			"on 4 cores doubled the mean response time. Remove capacity and set workers = %.0f, "+

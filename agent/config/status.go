@@ -21,12 +21,12 @@ func (p *parser) readStatus(s *section) {
 		st.Path = text
 		switch {
 		case !strings.HasPrefix(text, "/") || !strings.HasSuffix(text, "/") || len(text) < 3:
-			p.Errorf(s.LineOf("path"),
+			p.Wrong(s.LineOf("path"),
 				"status.path is %q: use a path that begins and ends with /, such as %q", text,
 				defaultStatusPath)
 		default:
 			if err := checkPath(text); err != nil {
-				p.Errorf(s.LineOf("path"), "status.path is %q: %v", text, err)
+				p.Wrong(s.LineOf("path"), "status.path is %q: %v", text, err)
 			}
 		}
 	}

@@ -28,8 +28,8 @@ const (
 	Enforce                     // accepts only encrypted beats
 )
 
-// Steps is the standard text for messages that explain how to enable keys in a cluster.
-const Steps = "enable keys in three steps, finishing each on all hosts before the next: " +
+// Steps explains how to enable keys in a running cluster. Its value is part of the released API.
+const Steps = "keys take three steps, each on all hosts before the next one begins: " +
 	`key_mode = "receive-only", then "permissive", then "enforce"`
 
 // String returns the mode's name in the configuration file.

@@ -13,9 +13,9 @@ import (
 // syntax error. name is used only in messages. lookup reads environment variables and may be nil.
 func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
 	text := normalizeSource(string(node.PlainText(data)))
-	f := &Diagnostics{
+	f := &Findings{
 		file: name, lastLine: strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1, lookupEnv: lookup,
-		KnownKeys: map[string]string{}, misplacedKeys: map[int]string{},
+		Asked: map[string]string{}, misplacedKeys: map[int]string{},
 	}
 	root, syntaxErr := parseTree(text)
 	if syntaxErr != nil && firstTooDeepLine(text) == 0 {
@@ -24,10 +24,10 @@ func Read(name string, data []byte, lookup func(string) (string, bool)) *Section
 		}
 	}
 	if syntaxErr != nil {
-		f.HasSyntaxError = true
-		f.Errorf(syntaxErr.Position.Line,
+		f.Broken = true
+		f.Wrong(syntaxErr.Position.Line,
 			"invalid TOML: %s: fix this first so that the rest of the file can be checked",
 			syntaxErr.Message)
 	}
-	return &Section{Diagnostics: f, table: root}
+	return &Section{Findings: f, table: root}
 }

@@ -116,7 +116,7 @@ func TestDepthIsBounded(t *testing.T) {
 			t.Errorf("%s: line %d, want %d", row.name, got, row.line)
 		}
 	}
-	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Errors()
+	got := Read("f", []byte("cluster = 'web'\na = "+strings.Repeat("{a=", 60000)), nil).Mistakes()
 	if len(got) != 1 || got[0].Line != 2 || !strings.Contains(got[0].Message,
 		"nested more than 16 levels") {
 		t.Errorf("got %.200v", got)

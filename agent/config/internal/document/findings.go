@@ -8,29 +8,31 @@ import (
 	"strings"
 )
 
-// Diagnostic is an error or warning about a line of a file.
-type Diagnostic struct {
+// Finding is an error or warning about a line of a file.
+type Finding struct {
 	File    string
 	Line    int // 1-based
 	Message string
 }
 
-// Diagnostics collects the errors and warnings for one file.
-type Diagnostics struct {
+// Findings collects the errors and warnings for one file.
+//
+// Its exported names must not change: apidiff sees them through config.Option.
+type Findings struct {
 	file     string
 	lastLine int
-	errs     []Diagnostic
-	warnings []Diagnostic
+	errs     []Finding
+	warnings []Finding
 
-	// HasSyntaxError reports that parts of the file could not be parsed.
-	HasSyntaxError bool
-	// KnownKeys maps the full name of every key looked up so far to its default in TOML, or "".
-	KnownKeys map[string]string
-	// UnknownKeyHint, if not nil, returns advice for an unknown key, or "".
-	UnknownKeyHint func(key string) string
-	misplacedKeys  map[int]string // keys that may belong in another table, by index in errs
+	// Broken reports that parts of the file could not be parsed.
+	Broken bool
+	// Asked maps the full name of every key looked up so far to its default in TOML, or "".
+	Asked map[string]string
+	// Instead, if not nil, returns advice for an unknown key, or "".
+	Instead       func(key string) string
+	misplacedKeys map[int]string // keys that may belong in another table, by index in errs
 
-	// Variables lists the variables expanded so far. Diagnostics never show their values.
+	// Variables lists the variables expanded so far. Findings never show their values.
 	Variables     Variables
 	lookupEnv     func(string) (string, bool)
 	expandedBytes int // total size of the expanded values
@@ -39,14 +41,14 @@ type Diagnostics struct {
 // MaxErrors limits the number of errors reported for one file.
 const MaxErrors = 500
 
-func (f *Diagnostics) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
+func (f *Findings) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
 
-// Errorf records an error at the given line.
-func (f *Diagnostics) Errorf(line int, format string, args ...any) {
+// Wrong records an error at the given line.
+func (f *Findings) Wrong(line int, format string, args ...any) {
 	if f.errorLimitReached() {
 		return
 	}
-	m := f.Format(line, format, args)
+	m := f.At(line, format, args)
 	if v := foreignVariableSyntax.FindStringSubmatch(m.Message); v != nil {
 		m.Message += "; the syntax for an environment variable is ${" + v[1] + v[2] + "}"
 	}
@@ -56,35 +58,35 @@ func (f *Diagnostics) Errorf(line int, format string, args ...any) {
 // foreignVariableSyntax matches a variable in shell, Caddy, Kubernetes or Windows syntax.
 var foreignVariableSyntax = regexp.MustCompile(`(?:\$\(?|\{env\.)([A-Z][A-Z\d_]+)\b|%([A-Z][A-Z_]{2,})%`)
 
-// Warnf records a warning about something that is valid but probably unintended.
-func (f *Diagnostics) Warnf(line int, format string, args ...any) {
-	f.warnings = append(f.warnings, f.Format(line, format, args))
+// Odd records a warning about something that is valid but probably unintended.
+func (f *Findings) Odd(line int, format string, args ...any) {
+	f.warnings = append(f.warnings, f.At(line, format, args))
 }
 
-// Format builds a diagnostic without recording it.
-func (f *Diagnostics) Format(line int, format string, args []any) Diagnostic {
+// At builds a diagnostic without recording it.
+func (f *Findings) At(line int, format string, args []any) Finding {
 	text := fmt.Sprintf(format, args...)
 	if len(f.Variables) > 0 {
 		text = f.Variables.redactorForLine(line)(text)
 	}
 	// User input may contain line breaks, but a diagnostic is a single line.
 	text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
-	return Diagnostic{File: f.file, Line: min(max(line, 1), f.lastLine), Message: text}
+	return Finding{File: f.file, Line: min(max(line, 1), f.lastLine), Message: text}
 }
 
 // sortByLine returns a copy of found, stably sorted by line, without consecutive duplicates.
-func sortByLine(found []Diagnostic) []Diagnostic {
+func sortByLine(found []Finding) []Finding {
 	found = slices.Clone(found)
-	slices.SortStableFunc(found, func(a, b Diagnostic) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(found, func(a, b Finding) int { return cmp.Compare(a.Line, b.Line) })
 	return slices.Compact(found)
 }
 
-// Errors returns the errors sorted by line. It also adds the hints about misplaced keys, which
+// Mistakes returns the errors sorted by line. It also adds the hints about misplaced keys, which
 // requires that all tables have been read.
-func (f *Diagnostics) Errors() []Diagnostic {
+func (f *Findings) Mistakes() []Finding {
 	for i, key := range f.misplacedKeys {
 		var tables []string
-		for full := range f.KnownKeys {
+		for full := range f.Asked {
 			if table, ok := strings.CutSuffix(full, "."+key); ok {
 				tables = append(tables, "under "+table)
 			} else if full == key {
@@ -100,4 +102,4 @@ func (f *Diagnostics) Errors() []Diagnostic {
 }
 
 // Warnings returns the warnings sorted by line.
-func (f *Diagnostics) Warnings() []Diagnostic { return sortByLine(f.warnings) }
+func (f *Findings) Warnings() []Finding { return sortByLine(f.warnings) }

@@ -15,7 +15,7 @@ import (
 // Section reads the keys of one table. Looking up a key marks it as known, and
 // [Section.ReportUnknownKeys] reports the rest.
 type Section struct {
-	*Diagnostics
+	*Findings
 	name      string // such as "gossip"; "" for the top level
 	table     *table // nil if the table is absent
 	knownKeys []string
@@ -42,7 +42,7 @@ func (s *Section) FullKey(key string) string {
 func (s *Section) Get(key string) *Value {
 	if !slices.Contains(s.knownKeys, key) {
 		s.knownKeys = append(s.knownKeys, key)
-		s.KnownKeys[s.FullKey(key)] += ""
+		s.Asked[s.FullKey(key)] += ""
 	}
 	if s.table == nil {
 		return nil
@@ -58,7 +58,7 @@ func (s *Section) Get(key string) *Value {
 func (s *Section) SetDefault(key string, def any) {
 	s.Get(key)
 	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil && !reflect.ValueOf(def).IsZero() {
-		s.KnownKeys[s.FullKey(key)] = strings.TrimSpace(strings.TrimPrefix(string(text), "v ="))
+		s.Asked[s.FullKey(key)] = strings.TrimSpace(strings.TrimPrefix(string(text), "v ="))
 	}
 }
 
@@ -76,9 +76,9 @@ func (s *Section) Keys() []string {
 	return slices.Sorted(maps.Keys(s.table.keys))
 }
 
-// AbsentSection returns a table that is not in the file, so that every key has its default.
-func (f *Diagnostics) AbsentSection(name string) *Section {
-	return &Section{Diagnostics: f, name: name}
+// None returns a table that is not in the file, so that every key has its default.
+func (f *Findings) None(name string) *Section {
+	return &Section{Findings: f, name: name}
 }
 
 // LineOf returns the line of key, or of the table header if the key is absent.
@@ -105,23 +105,23 @@ func (s *Section) ReportMissing(key, example string) {
 			return
 		}
 	}
-	s.Errorf(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
+	s.Wrong(s.Line(), "%s is missing: add %s = %s", s.FullKey(key), key, example)
 }
 
 // ReportWrongType records that v has the wrong type.
 func (s *Section) ReportWrongType(key string, v *Value, want string) {
-	s.Errorf(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
+	s.Wrong(v.line(), "%s is %s: use %s", s.FullKey(key), v.typeName(), want)
 }
 
 // Section returns the subtable at key, which has no keys if it is absent.
 func (s *Section) Section(key string) *Section {
-	out := &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key)}
+	out := &Section{Findings: s.Findings, name: s.FullKey(key)}
 	switch v := s.Get(key); {
 	case v == nil:
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
-		s.Errorf(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
+		s.Wrong(v.line(), "%s must be a single table: use [%s]", s.FullKey(key), s.FullKey(key))
 	default:
 		s.ReportWrongType(key, v, "a table, ["+s.FullKey(key)+"]")
 	}
@@ -135,9 +135,9 @@ func (s *Section) Sections(key string) []*Section {
 		return nil
 	}
 	if v.table != nil {
-		s.Errorf(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
+		s.Wrong(v.line(), "%s must be an array of tables: use [[%s]], or [ { ... } ] on one line",
 			s.FullKey(key), s.FullKey(key))
-		return []*Section{{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: v.table}}
+		return []*Section{{Findings: s.Findings, name: s.FullKey(key), table: v.table}}
 	}
 	if !v.IsList {
 		s.ReportWrongType(key, v, "an array of tables, [["+s.FullKey(key)+"]]")
@@ -146,10 +146,10 @@ func (s *Section) Sections(key string) []*Section {
 	var out []*Section
 	for i, e := range v.List {
 		if e.table == nil {
-			s.Errorf(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
+			s.Wrong(e.line(), "%s: element %d is %s: use a table, { ... }", s.FullKey(key), i+1, e.typeName())
 			continue
 		}
-		out = append(out, &Section{Diagnostics: s.Diagnostics, name: s.FullKey(key), table: e.table})
+		out = append(out, &Section{Findings: s.Findings, name: s.FullKey(key), table: e.table})
 	}
 	return out
 }
@@ -166,16 +166,16 @@ func (s *Section) ReportUnknownKeys() {
 		}
 		v := s.table.keys[key]
 		nearest := spelling.Nearest(key, s.knownKeys)
-		if s.UnknownKeyHint != nil && s.UnknownKeyHint(key) != "" && !equalIgnoringSeparators(key, nearest) {
-			hint := s.UnknownKeyHint(key)
+		if s.Instead != nil && s.Instead(key) != "" && !equalIgnoringSeparators(key, nearest) {
+			hint := s.Instead(key)
 			if nearest != "" {
 				hint = "did you mean " + nearest + "? Otherwise, " + hint
 			}
-			s.Errorf(v.line(), "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
+			s.Wrong(v.line(), "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
 			continue
 		}
 		if nearest != "" {
-			s.Errorf(v.line(), "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
+			s.Wrong(v.line(), "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
 			continue
 		}
 		s.misplacedKeys[len(s.errs)] = key
@@ -183,7 +183,7 @@ func (s *Section) ReportUnknownKeys() {
 		if s.name != "" {
 			where = s.name
 		}
-		s.Errorf(v.line(), "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
+		s.Wrong(v.line(), "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
 			strings.Join(s.knownKeys, ", "))
 	}
 }

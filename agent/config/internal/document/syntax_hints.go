@@ -102,11 +102,11 @@ func quoteBareValues(line string) string {
 
 // repairSyntax records the syntax errors in normalized text and returns the text with fixes
 // applied. Line numbers do not change.
-func (f *Diagnostics) repairSyntax(text string) string {
+func (f *Findings) repairSyntax(text string) string {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		if !utf8.ValidString(line) {
-			f.Errorf(i+1, "invalid TOML: %q is not UTF-8: save the file as UTF-8", redactLine(line))
+			f.Wrong(i+1, "invalid TOML: %q is not UTF-8: save the file as UTF-8", redactLine(line))
 			lines[i] = strings.ToValidUTF8(line, "x")
 		}
 	}
@@ -144,7 +144,7 @@ func tryReplaceLine(lines []string, i int, line string, errorLine int) bool {
 }
 
 // repairLine tries syntaxFixes on the line with the error.
-func (f *Diagnostics) repairLine(lines []string, at int) bool {
+func (f *Findings) repairLine(lines []string, at int) bool {
 	line := strings.TrimSpace(lines[at])
 	var rules []string
 	for _, s := range syntaxFixes() {
@@ -153,7 +153,7 @@ func (f *Diagnostics) repairLine(lines []string, at int) bool {
 			continue
 		}
 		if line, rules = fixed, append(rules, s.rule); tryReplaceLine(lines, at, line, at) {
-			f.Errorf(at+1, "invalid TOML: %s: write %s", strings.Join(slices.Compact(rules), ", and "),
+			f.Wrong(at+1, "invalid TOML: %s: write %s", strings.Join(slices.Compact(rules), ", and "),
 				redactLine(line))
 			return true
 		}
@@ -162,7 +162,7 @@ func (f *Diagnostics) repairLine(lines []string, at int) bool {
 }
 
 // repairList adds a missing bracket or comma, which the library notices only at the next token.
-func (f *Diagnostics) repairList(lines []string, at int) bool {
+func (f *Findings) repairList(lines []string, at int) bool {
 	for _, last := range []int{at - 1, at} {
 		for last >= 0 && strings.TrimSpace(lines[last]) == "" {
 			last--
@@ -175,13 +175,13 @@ func (f *Diagnostics) repairList(lines []string, at int) bool {
 		line := strings.TrimRight(lines[last], ", ")
 		for _, end := range []string{closers, closers[:1] + ","} {
 			if atEnd != "" && tryReplaceLine(lines, last, line+end, at) {
-				f.Errorf(opened, "invalid TOML: the bracket on this line is not closed: "+
+				f.Wrong(opened, "invalid TOML: the bracket on this line is not closed: "+
 					"add %s at the end of line %d", end, last+1)
 				return true
 			}
 		}
 		if tryReplaceLine(lines, last, line+",", at) {
-			f.Errorf(last+1,
+			f.Wrong(last+1,
 				"invalid TOML: elements must be separated by commas: add one at the end of this line")
 			return true
 		}

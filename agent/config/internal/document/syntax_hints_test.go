@@ -61,7 +61,7 @@ var slipRows = []struct {
 func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
 	for _, row := range slipRows {
 		for _, behind := range []string{"", "\n", "\nz = 1\n", "\r\n\r\n[[z]]\r\ny = 1\r\n"} {
-			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Errors()
+			got := Read("f", []byte("first = 1\n"+row.text+behind), nil).Mistakes()
 			if len(got) != 1 || got[0].Line != row.line+1 || !strings.HasSuffix(got[0].Message, row.want) {
 				t.Errorf("%q: %v, want in line %d: %s", row.text+behind, got, row.line+1, row.want)
 			}
@@ -71,15 +71,15 @@ func TestSyntaxErrorHasLineAndSuggestion(t *testing.T) {
 
 func TestAllSyntaxErrorsAreReportedAtOnce(t *testing.T) {
 	top := Read("f", []byte("// ours\na: x\nb = [1\nc = 2\nd = “y”\n"), nil)
-	if got := top.Errors(); len(got) != 4 || top.HasSyntaxError {
+	if got := top.Mistakes(); len(got) != 4 || top.Broken {
 		t.Errorf("%v, want four, and the rest read", got)
 	}
 }
 
 func TestInsignificantCharactersAreIgnored(t *testing.T) {
 	top := Read("f", []byte("# gr\xfcn\n\u00a0a\u200b =\u00a0' x#y\u200b'\n"), nil)
-	if got, _ := top.String("a", ""); got != "x#y" || len(top.Errors()) > 0 {
-		t.Errorf("%q, %v", got, top.Errors())
+	if got, _ := top.String("a", ""); got != "x#y" || len(top.Mistakes()) > 0 {
+		t.Errorf("%q, %v", got, top.Mistakes())
 	}
 }
 
@@ -91,7 +91,7 @@ func FuzzSyntaxRepair(f *testing.F) {
 	f.Add(`a = ["""x"""", "#"] # "`)
 	f.Fuzz(func(t *testing.T, text string) {
 		text = string(node.PlainText([]byte(text)))
-		mistakes := Read("f", []byte(text), nil).Errors()
+		mistakes := Read("f", []byte(text), nil).Mistakes()
 		if firstTooDeepLine(text) > 0 || string(node.PlainText([]byte(text))) != text {
 			return
 		}

@@ -45,7 +45,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 	}
 	original, _ := v.Raw.(string)
 	if m := unbracedVariable.FindStringSubmatch(original); m != nil {
-		s.Warnf(v.line(),
+		s.Odd(v.line(),
 			"%s contains $%s, which is not expanded: use ${%[2]s} for an environment variable",
 			s.FullKey(key), m[1])
 	}
@@ -56,7 +56,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 	text := variableRef.ReplaceAllStringFunc(original, func(ref string) string {
 		value, err := s.resolveVariable(ref)
 		if err != nil {
-			s.Errorf(v.line(), "%s: %v", s.FullKey(key), err)
+			s.Wrong(v.line(), "%s: %v", s.FullKey(key), err)
 			v.unresolved = true
 		}
 		return value
@@ -65,7 +65,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 		u := &s.Variables[i]
 		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line()
 		if InQuotes(u.value) { // docker's --env-file keeps quotes
-			s.Warnf(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
+			s.Odd(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
 				u.Key, u.Name)
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 
 // resolveVariable returns the value of a reference. An empty variable counts as unset, so that
 // "${HOST}:80" cannot turn into all addresses.
-func (f *Diagnostics) resolveVariable(ref string) (string, error) {
+func (f *Findings) resolveVariable(ref string) (string, error) {
 	m := variableRef.FindStringSubmatch(ref)
 	name, def := m[1], m[2]
 	switch {

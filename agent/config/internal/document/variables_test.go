@@ -20,7 +20,7 @@ func TestPartsOfVariableValuesAreRedacted(t *testing.T) {
 	} {
 		top := Read("f", []byte("route.when = '${V}'\n\n"), func(string) (string, bool) { return c.value, true })
 		top.Section("route").Get("when")
-		if got := top.Format(c.line, "%s", []any{c.said}).Message; got != c.want {
+		if got := top.At(c.line, "%s", []any{c.said}).Message; got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
