@@ -26,9 +26,6 @@ const (
 	// Smaller differences are mostly noise, and would starve equal members at light load.
 	speedTolerance    = 1.3
 	capacityTolerance = 1.45 // the same for learned capacities
-	// serviceTimeTolerance is the same as a difference, in seconds. An idle server responds a
-	// millisecond or two later than a warm one, which for trivial pages is a large factor.
-	serviceTimeTolerance = 0.003
 	// lastResortPenalty multiplies the cost of a member that is chosen only if there is no other.
 	lastResortPenalty = 1e12
 	// newMemberJitter randomizes the score of a member that has not reported its load, by this
@@ -138,8 +135,7 @@ func adjustForOwnShare(m *node.Member, busy, weight float64) float64 {
 // effectiveServiceRate returns the service rate to assume for a member that has measured mu.
 func (req *Request) effectiveServiceRate(mu float64) float64 {
 	median := req.farm().Mu
-	if mu <= 0 || mu > math.MaxFloat32 || mu < median*speedTolerance && median < mu*speedTolerance ||
-		math.Abs(mu-median) < serviceTimeTolerance*mu*median {
+	if mu <= 0 || mu > math.MaxFloat32 || mu < median*speedTolerance && median < mu*speedTolerance {
 		return req.defaultServiceRate()
 	}
 	return mu

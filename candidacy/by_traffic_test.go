@@ -319,20 +319,3 @@ func TestAutoRespectsWeights(t *testing.T) {
 		}
 	}
 }
-
-func TestByTrafficIgnoresTinyServiceTimeDifferences(t *testing.T) {
-	for cluster, wantShared := range map[string]bool{
-		"warm slots=2 mu=800 heard=0\ncold slots=2 mu=400 heard=0": true,  // 1.25 and 2.5 ms
-		"warm slots=2 mu=80 heard=0\ncold slots=2 mu=40 heard=0":   false, // 12.5 and 25 ms
-	} {
-		farm, cold := candidacytest.Cluster(cluster), 0
-		for seed := range uint64(100) {
-			if strings.HasPrefix(ordered(t, farm, seed, "byTraffic"), "cold") {
-				cold++
-			}
-		}
-		if wantShared && (cold < 30 || cold > 70) || !wantShared && cold > 0 {
-			t.Errorf("%q: the slower member got %d of 100 requests", cluster, cold)
-		}
-	}
-}
