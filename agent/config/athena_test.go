@@ -82,7 +82,7 @@ allow_mirror = []`,
 }
 
 func TestAthenaErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{"no address", "[athena]\npath = '/ath'", []string{"2: athena.listen is missing: " +
 			`add listen = "10.58.4.1:4446"`}},
 		{"no address in the list", "[athena]\nlisten = []", []string{"3: athena.listen is empty: " +

@@ -9,12 +9,12 @@ import (
 
 // Each text follows a first line that says cluster = "web", so that it begins on line 2, and is read on a host with lo
 // 127.0.0.1, eth0 10.58.4.1 and eth1 10.58.5.1.
-type mistakeRow struct {
+type errorCase struct {
 	name, text string
 	want       []string
 }
 
-var mistakes = []mistakeRow{
+var errorCases = []errorCase{
 	{"a file with the cluster alone is good", "", nil},
 
 	// Keys and types.
@@ -562,10 +562,10 @@ access = '-'
 	},
 }
 
-func TestErrors(t *testing.T) { testMistakes(t, mistakes) }
+func TestErrors(t *testing.T) { runErrorCases(t, errorCases) }
 
 // An empty wanted line stands for any.
-func testMistakes(t *testing.T, rows []mistakeRow) {
+func runErrorCases(t *testing.T, rows []errorCase) {
 	t.Helper()
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 // The text begins on line 2, as that of the other mistakes.
 func TestFarmErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{
 			"every key of a farm and a member may be there", `[[farm]]
 name = 'reports'

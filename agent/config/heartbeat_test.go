@@ -72,7 +72,7 @@ func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 }
 
 func TestHeartbeatErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{"a heartbeat that does nothing", neighbourHead + "[heartbeat]\n", []string{
 			`9: [heartbeat] has no effect: set listen = "239.0.1.1:27999" to receive from ` +
 				"Apache's mod_heartbeat, " +
@@ -131,7 +131,7 @@ heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 }
 
 func TestAgentCheckErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{"an agent_check without address", neighbourHead + "[agent_check]\nfarm = 'web'", []string{
 			`9: agent_check.listen is missing: add listen = "10.58.4.1:4447"`,
 		}},

@@ -7,7 +7,7 @@ import (
 )
 
 func TestLabelErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{
 			"labels", `[node]
 labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }

@@ -45,7 +45,7 @@ func TestLargeFilesParseInBoundedTime(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, m := range mistakes {
+	for _, m := range errorCases {
 		f.Add("cluster = \"web\"\n" + m.text)
 	}
 	for _, s := range []string{

@@ -56,7 +56,7 @@ func TestMirrorErrors(t *testing.T) {
 			`Athena API, including its path, such as "http://10.58.4.2:4446/athena"`}
 	}
 	engine := "[athena]\nlisten = ':4446'\n"
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{"without [athena] all is well", to("http://10.58.4.2:4446/athena"), nil},
 		{"a host name and the default port are well", to("https://standby/athena"), nil},
 		{"no engine", "[[mirror]]\nevery = '2s'", []string{"2: mirror.to is missing: " +

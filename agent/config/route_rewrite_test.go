@@ -13,7 +13,7 @@ import (
 
 func TestRewriteErrors(t *testing.T) {
 	const orServer = "; or use the URL of a server, with a dot or a port in its host"
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{
 			"farms", `[[route]]
 path = '/a'

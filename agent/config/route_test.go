@@ -3,7 +3,7 @@ package config
 import "testing"
 
 func TestRouteErrors(t *testing.T) {
-	testMistakes(t, []mistakeRow{
+	runErrorCases(t, []errorCase{
 		{
 			"statuses that are no errors of a member", `[[route]]
 path = '/'
