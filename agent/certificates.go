@@ -3,11 +3,9 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
-	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/config"
@@ -23,6 +21,7 @@ type acmeComponent struct {
 	component.Base
 	agent   *Agent
 	manager *acme.Manager
+	fileErr atomic.Value // string; from the last reload of the certificate files
 }
 
 func (a *Agent) newCertificates() *acmeComponent {
@@ -30,11 +29,11 @@ func (a *Agent) newCertificates() *acmeComponent {
 	c := &acmeComponent{agent: a}
 	cfg := acme.Config{
 		Self: a.state.id, Log: a.log,
-		Peers: func() []*node.Node {
+		Peers: func() ([]*node.Node, bool) {
 			if !a.channel.Enabled() {
-				return nil
+				return nil, false
 			}
-			return c.acmePeers()
+			return c.acmePeers(), !c.hasSilentPeer()
 		},
 		Send: func(ctx context.Context, to *node.Node, sealed []byte) (response []byte, err error) {
 			err = a.channel.Call(ctx, to, message, sealed, &response)
@@ -65,6 +64,15 @@ func (c *acmeComponent) acmePeers() []*node.Node {
 	return c.agent.gossip.Matching(func(n *node.Node) bool { return n.ACME && isAlive(s, n, now) })
 }
 
+// hasSilentPeer reports whether a node that orders certificates has gone silent without leaving. It
+// may still be running beyond a partition.
+func (c *acmeComponent) hasSilentPeer() bool {
+	s, now := c.agent.snapshot.Load(), time.Now()
+	return len(c.agent.gossip.Matching(func(n *node.Node) bool {
+		return n.ACME && n.State != node.Leaving && !isAlive(s, n, now)
+	})) > 0
+}
+
 func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error) {
 	x := cfg.ACME
 	return component.Change{Commit: func(*component.Group) {
@@ -91,11 +99,16 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	}
 	for _, s := range states {
 		info.Certificates = append(info.Certificates, status.Certificate{
-			Names: []string{s.Name}, Until: s.NotAfter, Renew: s.NextOrder, Source: authority, OrderedBy: s.OrderedBy, Error: s.LastError,
+			Names: []string{s.Name}, From: s.NotBefore, Until: s.NotAfter, Renew: s.NextOrder,
+			Source: authority, OrderedBy: s.OrderedBy, Error: s.LastError,
 		})
 		if s.LastError != "" && failing < maxOrderFindings {
 			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1
 		}
+	}
+	if !c.agent.opt.Announce {
+		fileErr, _ := c.fileErr.Load().(string)
+		info.Certificates = append(info.Certificates, fileCertificateStatus(cfg, fileErr, now)...)
 	}
 	switch {
 	case !c.agent.ordersCertificates(cfg) || c.manager.SharingEnabled() && c.agent.channel.Enabled() || len(c.acmePeers()) == 0:
@@ -125,57 +138,4 @@ func orderFailureFinding(s acme.State, now time.Time) status.Finding {
 	}
 	cause, remedy := s.Failure()
 	return newFinding(findingCertificate, problem+": "+cause, cmp.Or(remedy, "see the agent's log"))
-}
-
-// certRetryPolls is the number of polls after which unusable certificate files are retried even if
-// unchanged, since they may have become valid.
-const certRetryPolls = 15
-
-// watchCertificateFiles reloads certificates when their files change, until ctx is done. A
-// certificate and its key are not written atomically, so the files are read only once they are
-// unchanged between two polls.
-func (a *Agent) watchCertificateFiles(ctx context.Context) {
-	var seen, read []fileStamp
-	var errLog component.ErrorLog
-	var err error
-	for poll := 1; ; poll++ {
-		if component.Sleep(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
-			return
-		}
-		before := seen
-		seen = nil
-		for _, file := range a.config.Load().CertificateFiles() {
-			seen = append(seen, statFile(file))
-		}
-		if !slices.Equal(seen, before) || slices.Equal(seen, read) && (err == nil || poll%certRetryPolls != 0) {
-			continue
-		}
-		read, err = seen, a.reloadCertificates()
-		const msg = "a certificate file changed and is unusable, so the previous certificate stays in use"
-		if errLog.Record(a.log, msg, err); err == nil {
-			a.problems.Resolve(findingCertificate, "files")
-			continue
-		}
-		problem := fmt.Sprintf("%s: %.1000s", msg, strings.ReplaceAll(err.Error(), "\n", "; "))
-		a.problems.Report(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
-	}
-}
-
-// reloadCertificates rereads the certificate files. It does not reread the configuration file,
-// whose edits wait for a reload.
-func (a *Agent) reloadCertificates() error {
-	a.reloadMu.Lock()
-	defer a.reloadMu.Unlock()
-	cfg, changed, err := a.config.Load().Renewed(time.Now())
-	switch {
-	case len(changed) == 0:
-		return err
-	case !a.running:
-		return errors.New("the agent is starting or shutting down")
-	}
-	if failed := a.applyConfig(cfg); failed != nil {
-		return errors.Join(failed, err)
-	}
-	a.log.Info("reloaded changed certificates", "files", strings.Join(changed, " "))
-	return err
 }

@@ -119,3 +119,39 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		return nil
 	})
 }
+
+func TestMetricsCoverCertificateFiles(t *testing.T) {
+	t.Parallel()
+	ca, dir := componenttest.NewCA(t), t.TempDir()
+	ca.Write(t, dir, "www", 1, "www.test", "old.test")
+	cert, key := ca.SignFor(t, "ecdsa", 2, -2*time.Hour, -time.Hour, "old.test")
+	if err := errors.Join(os.WriteFile(dir+"/old.pem", cert, 0o600), os.WriteFile(dir+"/old.key", key, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	f := prepare(t, serving(origin(t, "o1"), secured(freePort(t), dir, "old", "www")+secured(freePort(t), dir, "www")))
+	if err := f.open(Options{}); err != nil {
+		t.Fatal(err)
+	}
+	f.keys.pollInterval = 10 * time.Millisecond
+	f.run()
+	leaf := f.config.Load().Listen[2].Certificates[0].Pair.Leaf
+	wantSeries := func(failing int) {
+		t.Helper()
+		want := fmt.Sprintf(`backhand_certificate_end_timestamp_seconds%[1]s %[2]g
+backhand_certificate_failing%[1]s %[3]d
+backhand_certificate_start_timestamp_seconds%[1]s %[4]g`,
+			`{names="www.test,old.test"}`, float64(leaf.NotAfter.Unix()), failing, float64(leaf.NotBefore.Unix()))
+		f.eventually(func() error {
+			_, text := f.get("/backhand/metrics")
+			if got := strings.Join(regexp.MustCompile("(?m)^backhand_certificate_.*").FindAllString(text, -1), "\n"); got != want {
+				return fmt.Errorf("got\n%s\nwant\n%s", got, want)
+			}
+			return nil
+		})
+	}
+	wantSeries(0)
+	if err := os.WriteFile(dir+"/www.pem", []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantSeries(1)
+}

@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// Certificate is a TLS server certificate that this agent uses or is waiting for.
+// Certificate is a TLS certificate that this agent uses or is waiting for.
 type Certificate struct {
 	Names     []string  `json:"names"`
+	From      time.Time `json:"from,omitzero"`        // start of validity; zero if not issued yet
 	Until     time.Time `json:"until,omitzero"`       // expiry; zero if not issued yet
 	Renew     time.Time `json:"renew,omitzero"`       // next order; zero if not managed here
 	Source    string    `json:"source,omitempty"`     // file name or issuing CA
@@ -20,7 +21,7 @@ type Certificate struct {
 func newCertificates(all []Certificate) (out []Certificate) {
 	for _, c := range all {
 		out = append(out, Certificate{
-			Names: sanitizeAll(c.Names), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
+			Names: sanitizeAll(c.Names), From: c.From.Round(0), Until: c.Until.Round(0), Renew: c.Renew.Round(0),
 			Source: sanitize(c.Source), OrderedBy: sanitize(c.OrderedBy), Error: sanitize(c.Error),
 		})
 	}

@@ -271,7 +271,7 @@ func eventful(members, seconds int) *stage {
 	}
 	s.physicals = []node.Physical{physical("reports", "app01", "http://10.58.9.1/"), physical("reports", "app02", "http://10.58.9.2/")}
 	s.info.Warnings = []string{"beats are not authenticated; run backhand keygen and set gossip.keys"}
-	s.info.Certificates = []Certificate{{Names: []string{"shop.example.org"}, Until: now.AddDate(0, 2, 0), OrderedBy: "lb"}}
+	s.info.Certificates = []Certificate{{Names: []string{"shop.example.org"}, From: now.AddDate(0, -1, 0), Until: now.AddDate(0, 2, 0), OrderedBy: "lb"}}
 	s.info.Routes = append(s.info.Routes, Route{Name: "/api", Farm: "api", Chain: []string{"byAge 6", "byRandom", "byLogWindow", "byTraffic"}, WhenEmpty: "503"})
 	for t := range seconds {
 		s.routing = members < 50 && t > seconds-15

@@ -11,7 +11,7 @@ import (
 type alertingMetrics struct {
 	descs []*prometheus.Desc
 
-	verdictLevel, fronts, uncountedNodes, certExpiry, certFailing                    *prometheus.Desc
+	verdictLevel, fronts, uncountedNodes, certStart, certExpiry, certFailing         *prometheus.Desc
 	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
 	outOfServiceSince, memberFailing                                                 *prometheus.Desc
 }
@@ -30,6 +30,8 @@ func newAlertingMetrics() *alertingMetrics {
 			"farm metrics.")
 	u.uncountedNodes = d("backhand_nodes_uncounted",
 		"Live nodes whose agents are too old to report their client traffic.")
+	u.certStart = d("backhand_certificate_start_timestamp_seconds",
+		"Start of the validity of a certificate on this agent, as a Unix timestamp.", "names")
 	u.certExpiry = d("backhand_certificate_end_timestamp_seconds",
 		"Expiry of a certificate on this agent, as a Unix timestamp.", "names")
 	u.certFailing = d("backhand_certificate_failing",
@@ -67,13 +69,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	e.gauge(u.verdictLevel, float64(cs.verdict(cs.causes()).Level))
 	e.gauge(u.fronts, float64(cs.activeFronts))
 	e.gauge(u.uncountedNodes, float64(cs.uncountedNodes.count))
-	for _, c := range cs.info.Certificates {
-		names := truncate(sanitize(strings.Join(c.Names, ",")), maxEventText)
-		e.gauge(u.certFailing, boolToFloat(c.Error != ""), names)
-		if !c.Until.IsZero() {
-			e.gauge(u.certExpiry, float64(c.Until.Unix()), names)
-		}
-	}
+	u.collectCertificates(e, cs.info.Certificates)
 	for _, f := range cs.farms {
 		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
 	}
@@ -88,6 +84,28 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 			e.gauge(u.memberFailing, 1, r.Farm, r.Name, r.ID)
 		} else {
 			e.gauge(u.outOfServiceSince, float64(r.Since.Unix()), r.Farm, r.Name, r.ID, string(r.Condition))
+		}
+	}
+}
+
+// collectCertificates emits one set of series per list of names. Of several certificates with the
+// same names, such as an RSA and an ECDSA one, it describes the first to expire.
+func (u *alertingMetrics) collectCertificates(e *metricEmitter, all []Certificate) {
+	first, failing := map[string]Certificate{}, map[string]bool{}
+	for _, c := range all {
+		names := truncate(sanitize(strings.Join(c.Names, ",")), maxEventText)
+		failing[names] = failing[names] || c.Error != ""
+		if o, seen := first[names]; !c.Until.IsZero() && (!seen || c.Until.Before(o.Until)) {
+			first[names] = c
+		}
+	}
+	for names, failed := range failing {
+		e.gauge(u.certFailing, boolToFloat(failed), names)
+	}
+	for names, c := range first {
+		e.gauge(u.certExpiry, float64(c.Until.Unix()), names)
+		if !c.From.IsZero() {
+			e.gauge(u.certStart, float64(c.From.Unix()), names)
 		}
 	}
 }

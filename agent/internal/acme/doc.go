@@ -2,7 +2,8 @@
 // balancers of a cluster. There is no coordinator; a single load balancer runs the same code
 // without peers.
 //
-//	manager.go       the API for the agent: settings, certificates, challenges and reports
+//	manager.go       the API for the agent: settings, certificates and reports
+//	challenge.go     which http-01 challenges this node answers
 //	keys.go          the account key and the encryption key, both derived from one secret
 //	record.go        the state of one name, and which of two records wins
 //	store.go         records on disk
@@ -14,7 +15,8 @@
 //
 //   - The account key is derived, not stored, so all load balancers have the same one without
 //     communicating. Each can answer an http-01 challenge by itself. Distributing tokens instead
-//     would make orders fail during a partition.
+//     would make orders fail during a partition. A node passes challenges on to the web servers
+//     only while it knows that no load balancer is ordering.
 //   - Each name has its own certificate, so a name that points elsewhere does not affect others.
 //   - Of two certificates, the one with the later NotBefore wins, whichever node ordered it.
 //   - The node with the lowest ID orders. After a failure the next node does, since the fault may

@@ -156,15 +156,16 @@ type inhabitant struct {
 	i int
 }
 
-func (w inhabitant) fronts() (out []*node.Node) {
+func (w inhabitant) fronts() (out []*node.Node, complete bool) {
 	w.with(func() {
+		complete = w.apart == 0
 		for j := range w.running {
 			if j != w.i && w.apart != j && w.apart != w.i {
 				out = append(out, &node.Node{ID: node.ID{byte(j)}, Boot: w.boots[j], Name: fmt.Sprint("front", j)})
 			}
 		}
 	})
-	return out
+	return out, complete
 }
 
 func (w inhabitant) ask(_ context.Context, to *node.Node, message []byte) ([]byte, error) {

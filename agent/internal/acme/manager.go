@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -23,8 +22,9 @@ type Config struct {
 	Self node.ID
 	Dir  string // directory for records; empty disables storage
 	Log  *slog.Logger
-	// Peers returns the other live nodes that order certificates, or nil without a channel.
-	Peers func() []*node.Node
+	// Peers returns the other live nodes that order certificates. complete is false if one has gone
+	// silent, or if there is no channel.
+	Peers func() (live []*node.Node, complete bool)
 	// Send delivers a message to a peer's Manager.HandleSync and returns the response.
 	Send func(ctx context.Context, to *node.Node, message []byte) ([]byte, error)
 }
@@ -61,10 +61,11 @@ type Manager struct {
 	syncWanted   chan struct{} // signals that a sync is due
 	syncSlots    chan struct{} // semaphore for concurrent syncs
 
-	mu          sync.Mutex
-	records     map[string]*record
-	peers       map[node.ID]*peer
-	localSecret []byte // see loadLocalSecret
+	mu           sync.Mutex
+	records      map[string]*record
+	peers        map[node.ID]*peer
+	allPeersLive bool   // see Config.Peers
+	localSecret  []byte // see loadLocalSecret
 }
 
 // New returns a Manager without names.
@@ -156,24 +157,13 @@ func (m *Manager) Certificate(name string) *tls.Certificate {
 	return nil
 }
 
-// tokenPattern matches base64url of at least 128 bits (RFC 8555, section 8.3). Only such tokens are
-// echoed to clients.
-var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22,256}$`)
-
-// Challenge returns the http-01 key authorization, or "" for an unmanaged host or invalid token.
-func (m *Manager) Challenge(host, token string) string {
-	if s := m.settings.Load(); s.keys != nil && s.wanted[host] && tokenPattern.MatchString(token) {
-		return token + "." + s.keys.thumbprint
-	}
-	return ""
-}
-
 // SharingEnabled reports whether this node exchanges certificates with peers.
 func (m *Manager) SharingEnabled() bool { return m.settings.Load().sharingEnabled() }
 
 // State is the certificate status of one name. OrderedBy and LastError are untrusted.
 type State struct {
 	Name      string
+	NotBefore time.Time
 	NotAfter  time.Time // zero if there is no certificate
 	NextOrder time.Time
 	OrderedBy string
@@ -199,7 +189,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 		r := m.records[name]
 		st := State{Name: name, NextOrder: r.nextOrderTime(s.Directory), LastError: r.attempts.LastError}
 		if r.cert != nil {
-			st.NotAfter, st.OrderedBy = r.cert.pair.Leaf.NotAfter, r.cert.OrderedBy
+			st.NotBefore, st.NotAfter, st.OrderedBy = r.cert.pair.Leaf.NotBefore, r.cert.pair.Leaf.NotAfter, r.cert.OrderedBy
 		}
 		if r.saveErr != nil && problems == nil {
 			problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+

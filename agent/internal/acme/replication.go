@@ -59,8 +59,9 @@ func (m *Manager) scheduleSync(f *peer) {
 // pending, or is due. Syncs run concurrently, so an unresponsive peer blocks no other.
 func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 	var nodes []*node.Node
+	var complete bool
 	if m.SharingEnabled() {
-		nodes = m.cfg.Peers()
+		nodes, complete = m.cfg.Peers()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,7 +90,7 @@ func (m *Manager) startDueSyncs(ctx context.Context, wg *sync.WaitGroup) {
 			f.cancel()
 		}
 	}
-	m.peers = live
+	m.peers, m.allPeersLive = live, complete
 }
 
 // syncAll syncs with every responsive peer and waits for completion.

@@ -1,0 +1,128 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/status"
+)
+
+// fileCertificateStatus describes the certificate files in use. reloadErr is the text of the last
+// error of [config.Config.Renewed], which has one line per file.
+func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) (all []status.Certificate) {
+	failures := map[string]string{}
+	for line := range strings.SplitSeq(reloadErr, "\n") {
+		file, reason, _ := strings.Cut(line, ": ")
+		failures[file] = reason
+	}
+	listed := map[string]bool{}
+	add := func(c config.Certificate) {
+		if leaf := c.Pair.Leaf; !listed[c.Cert] {
+			listed[c.Cert] = true
+			all = append(all, status.Certificate{
+				Names: subjectNames(leaf, c.Cert), From: leaf.NotBefore, Until: leaf.NotAfter,
+				Source: c.Cert, Error: failures[c.Cert],
+			})
+		}
+	}
+	for _, l := range cfg.Listen {
+		for _, c := range l.Certificates {
+			if !isReplaced(c, l.Certificates, now) {
+				add(c)
+			}
+		}
+	}
+	return all
+}
+
+// isReplaced reports whether clients get later certificates from list for all names of c, so that
+// the expiry of c harms none of them.
+func isReplaced(c config.Certificate, list []config.Certificate, now time.Time) bool {
+	leaf := c.Pair.Leaf
+	if len(leaf.DNSNames) == 0 {
+		return false
+	}
+	var later []config.Certificate
+	for i := range list {
+		if o := list[i].Pair.Leaf; slices.ContainsFunc(o.DNSNames, func(n string) bool { return slices.Contains(leaf.DNSNames, n) }) &&
+			o.PublicKeyAlgorithm == leaf.PublicKeyAlgorithm && o.NotAfter.After(leaf.NotAfter) && !now.Before(o.NotBefore) {
+			later = append(later, list[i])
+		}
+	}
+	return c.Covered(later)
+}
+
+// subjectNames returns the host names and addresses of leaf, or else its common name or file.
+func subjectNames(leaf *x509.Certificate, file string) []string {
+	names := slices.Clone(leaf.DNSNames)
+	for _, ip := range leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	if len(names) == 0 {
+		return []string{cmp.Or(leaf.Subject.CommonName, file)}
+	}
+	return names
+}
+
+// certRetryPolls is the number of polls after which unusable certificate files are retried even if
+// unchanged, since they may have become valid.
+const certRetryPolls = 15
+
+// watchCertificateFiles reloads certificates when their files change, until ctx is done. A
+// certificate and its key are not written atomically, so the files are read only once they are
+// unchanged between two polls.
+func (a *Agent) watchCertificateFiles(ctx context.Context) {
+	var seen, read []fileStamp
+	var errLog component.ErrorLog
+	var err error
+	for poll := 1; ; poll++ {
+		if component.Sleep(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
+			return
+		}
+		before := seen
+		seen = nil
+		for _, file := range a.config.Load().CertificateFiles() {
+			seen = append(seen, statFile(file))
+		}
+		if !slices.Equal(seen, before) || slices.Equal(seen, read) && (err == nil || poll%certRetryPolls != 0) {
+			continue
+		}
+		read, err = seen, a.reloadCertificates()
+		const msg = "a certificate file changed and is unusable, so the previous certificate stays in use"
+		if errLog.Record(a.log, msg, err); err == nil {
+			a.certs.fileErr.Store("")
+			a.problems.Resolve(findingCertificate, "files")
+			continue
+		}
+		a.certs.fileErr.Store(err.Error())
+		problem := fmt.Sprintf("%s: %.1000s", msg, strings.ReplaceAll(err.Error(), "\n", "; "))
+		a.problems.Report(findingCertificate, "files", problem, "install a valid certificate and key", time.Now())
+	}
+}
+
+// reloadCertificates rereads the certificate files. It does not reread the configuration file,
+// whose edits wait for a reload.
+func (a *Agent) reloadCertificates() error {
+	a.reloadMu.Lock()
+	defer a.reloadMu.Unlock()
+	cfg, changed, err := a.config.Load().Renewed(time.Now())
+	switch {
+	case len(changed) == 0:
+		return err
+	case !a.running:
+		return errors.New("the agent is starting or shutting down")
+	}
+	if failed := a.applyConfig(cfg); failed != nil {
+		return errors.Join(failed, err)
+	}
+	a.log.Info("reloaded changed certificates", "files", strings.Join(changed, " "))
+	return err
+}
