@@ -13,6 +13,7 @@ import (
 type logQueue struct {
 	lines      chan []byte
 	dropped    atomic.Int64
+	written    atomic.Int64
 	quit, done chan struct{}
 }
 
@@ -44,6 +45,7 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 		select {
 		case line := <-q.lines:
 			_, _ = w.Write(line) // there is nowhere to report the error
+			q.written.Add(1)
 			if n := q.dropped.Swap(0); n > 0 {
 				direct.Warn("dropped log lines because the log reader is too slow", "lines", n)
 			}
@@ -55,11 +57,16 @@ func (q *logQueue) run(w io.Writer, direct *slog.Logger) {
 	}
 }
 
+// flushAndStop waits for the queued lines, unless the reader accepts none for logFlushTimeout.
 func (q *logQueue) flushAndStop() {
 	close(q.quit)
-	select {
-	case <-q.done:
-	case <-time.After(logFlushTimeout):
+	for before := int64(-1); before != q.written.Load(); {
+		before = q.written.Load()
+		select {
+		case <-q.done:
+			return
+		case <-time.After(logFlushTimeout):
+		}
 	}
 }
 

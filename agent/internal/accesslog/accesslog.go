@@ -2,6 +2,7 @@
 package accesslog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -59,7 +60,7 @@ func (l *Log) AddStatus(info *status.Info, _ time.Time) {
 	if w == nil {
 		return
 	}
-	if f := w.failure.Load(); f != nil {
+	if f := cmp.Or(w.stall.Load(), w.failure.Load()); f != nil {
 		info.Findings = append(info.Findings, *f)
 	}
 	if info.LogLost = w.Lost(); info.LogLost > 0 {

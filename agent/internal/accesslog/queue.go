@@ -72,6 +72,12 @@ func (q *lineQueue) pendingChunks() int {
 	return len(q.chunks)
 }
 
+func (q *lineQueue) pendingBytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.size
+}
+
 // pop removes and returns the oldest chunk, which must exist. The caller must release it.
 func (q *lineQueue) pop() []byte {
 	q.mu.Lock()

@@ -2,7 +2,6 @@ package accesslog
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -21,10 +20,10 @@ import (
 
 // writer writes exactly one line per finished request; see combinedFormatter and jsonFormatter.
 //
-// Lines are formatted and queued by the request's goroutine, and written in batches by run at least
-// once per second. Requests never wait for the disk: if it is slow or full, lines are dropped and
-// counted. Writes contain only whole lines, so several agents and logrotate's copies can share a
-// file.
+// Lines are formatted and queued by the request's goroutine, and written in batches by writeLoop at
+// least once per second. Requests never wait for the disk: if it is slow or full, lines are dropped
+// and counted. Writes to a file contain only whole lines, so several agents and logrotate's copies
+// can share it.
 type writer struct {
 	path     string
 	json     *jsonFormatter // nil for the combined format
@@ -35,8 +34,10 @@ type writer struct {
 	lost     atomic.Uint64
 	log      *slog.Logger
 	failure  atomic.Pointer[status.Finding] // nil while writing works
+	stall    atomic.Pointer[status.Finding] // nil unless writing is blocked
+	progress atomic.Uint64                  // advances unless writeLoop is blocked
 
-	// Used only by run.
+	// Used only by writeLoop.
 	out         io.WriteCloser
 	partialLine bool // a short write left the last line unterminated
 }
@@ -96,20 +97,24 @@ func (unopenedFile) Close() error { return nil }
 
 func (l *writer) open() (io.WriteCloser, error) {
 	if l.path == "-" {
-		return nopCloser{os.Stdout}, nil
+		return l.wrapStream(os.Stdout, nopCloser{os.Stdout}), nil
 	}
 	if err := os.MkdirAll(filepath.Dir(l.path), 0o750); err != nil {
 		return nil, err
 	}
 	// Without O_NONBLOCK, a named pipe without a reader would block startup.
-	return os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o640)
+	f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o640)
+	if err != nil {
+		return nil, err
+	}
+	return l.wrapStream(f, f), nil
 }
 
 type nopCloser struct{ io.Writer }
 
 func (nopCloser) Close() error { return nil }
 
-// Reopen asks run to reopen the file after it has been rotated.
+// Reopen asks writeLoop to reopen the file after it has been rotated.
 func (l *writer) Reopen() {
 	if l == nil {
 		return
@@ -148,16 +153,14 @@ func (l *writer) Lost() uint64 {
 	return l.lost.Load()
 }
 
-// run writes queued lines until stop is called, and then flushes the queue.
-func (l *writer) run(context.Context) {
-	if l == nil {
-		return
-	}
+// writeLoop writes queued lines until stop is called, and then flushes the queue.
+func (l *writer) writeLoop() {
 	flush := time.NewTicker(flushInterval)
 	defer flush.Stop()
 	retry := time.NewTicker(reopenInterval)
 	defer retry.Stop()
 	for {
+		l.progress.Add(1)
 		select {
 		case <-l.queue.full:
 			l.writeChunks(l.queue.fullChunks())
@@ -199,6 +202,7 @@ func (l *writer) writeChunks(chunks int) {
 		c := l.queue.pop()
 		l.writeLines(c)
 		l.queue.release(c)
+		l.progress.Add(1)
 	}
 }
 
