@@ -1,10 +1,15 @@
 # Prometheus alert rules. Every agent reports farm metrics for the whole cluster, so the rules
-# aggregate with max or min, never with sum.
+# aggregate with max or min, never with sum. A range can be empty between two scrapes, so each rule
+# with a short range falls back to the last sample.
 groups:
   - name: backhand
     rules:
       - alert: BackhandUsersGetErrors
-        expr: max by (job, farm) (sum_over_time(backhand_farm_errors_per_second[1m]) / sum_over_time(backhand_farm_requests_per_second[1m])) >= 0.01
+        expr: |
+          max by (job, farm) (
+            sum_over_time(backhand_farm_errors_per_second[1m]) / sum_over_time(backhand_farm_requests_per_second[1m])
+            or backhand_farm_errors_per_second / backhand_farm_requests_per_second
+          ) >= 0.01
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -20,11 +25,13 @@ groups:
           description: Run backhand status to see why each member is unavailable.
 
       - alert: BackhandNoNews
-        expr: absent(backhand_verdict_level)
+        expr: |
+          (count by (job) (last_over_time(backhand_verdict_level[1d])) unless on (job) backhand_verdict_level)
+          or on () absent(backhand_verdict_level)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No agent can be scraped"
+          summary: "No agent {{ with $labels.job }}of {{ . }} {{ end }}can be scraped"
           description: Check that the agents are running and that status.allow includes Prometheus.
 
       - alert: BackhandAgentDown
@@ -44,7 +51,7 @@ groups:
           description: Run backhand events for the cause. If only some agents report it, run backhand doctor on them.
 
       - alert: BackhandMemberFailing
-        expr: max by (job, farm, member) (max_over_time(backhand_member_failing[30s]))
+        expr: max by (job, farm, member) (max_over_time(backhand_member_failing[30s]) or backhand_member_failing)
         for: 5m
         labels: { severity: warning }
         annotations:

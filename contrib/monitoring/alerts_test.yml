@@ -76,3 +76,42 @@ tests:
           - { labels: '{alertname="BackhandFinding"}', value: 1 }
           - { labels: '{alertname="BackhandCertificateEnds"}', value: 1 }
           - { labels: '{alertname="BackhandMemberForgotten"}', value: 1 }
+
+  - name: failures are noticed with long scrape intervals
+    interval: 2m
+    input_series:
+      - { series: 'backhand_verdict_level', values: 2+0x10 }
+      - { series: 'backhand_farm_requests_per_second', values: 100+0x10 }
+      - { series: 'backhand_farm_errors_per_second', values: 2+0x10 }
+      - { series: 'backhand_member_failing', values: 1+0x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m50s
+        exp_samples:
+          - { labels: '{alertname="BackhandUsersGetErrors"}', value: 1 }
+          - { labels: '{alertname="BackhandMemberFailing"}', value: 1 }
+
+  - name: with 1-minute scrapes, a failing member raises an alert and a short failure does not
+    interval: 1m
+    input_series:
+      - { series: 'backhand_verdict_level', values: 1+0x10 }
+      - { series: 'backhand_member_failing{member="broken"}', values: 1+0x10 }
+      - { series: 'backhand_member_failing{member="brief"}', values: 1 1 stale }
+    promql_expr_test:
+      - expr: count by (member) (ALERTS{alertstate="firing"})
+        eval_time: 5m40s
+        exp_samples:
+          - { labels: '{member="broken"}', value: 1 }
+
+  - name: one cluster dies entirely, and another loses one agent
+    interval: 1m
+    input_series:
+      - { series: 'backhand_verdict_level{job="dead", instance="a"}', values: 0 stale }
+      - { series: 'backhand_verdict_level{job="dead", instance="b"}', values: 0 stale }
+      - { series: 'backhand_verdict_level{job="live", instance="c"}', values: 0 stale }
+      - { series: 'backhand_verdict_level{job="live", instance="d"}', values: 0+0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="BackhandNoNews", job="dead", severity="critical"}', value: 1 }
