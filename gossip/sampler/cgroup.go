@@ -131,8 +131,15 @@ func readLimitsV2(fsys fs.FS, dir string) (limits, error) {
 	if l.cpus, err = parseCPUMax(text); err != nil {
 		return limits{}, fmt.Errorf("%s/cpu.max: %w", dir, err)
 	}
-	m, err := readMemoryLimit(fsys, dir, memoryFiles{"memory.max", "memory.current", "inactive_file"})
-	return l.tightest(m), err
+	// Above memory.high the kernel does not kill processes, but throttles them to a near halt.
+	for _, file := range []string{"memory.max", "memory.high"} {
+		m, err := readMemoryLimit(fsys, dir, memoryFiles{file, "memory.current", "inactive_file"})
+		if err != nil {
+			return limits{}, err
+		}
+		l = l.tightest(m)
+	}
+	return l, nil
 }
 
 // readCPULimitV1 reads a v1 cpu cgroup (Documentation/scheduler/sched-bwc.rst).

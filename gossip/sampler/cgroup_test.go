@@ -99,6 +99,22 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 			want: limits{math.Inf(1), 4096, 0},
 		},
 		{
+			name: "memory.high below memory.max", group: "0::/",
+			fs: fstest.MapFS{
+				"cgroup.controllers": file(""), "memory.max": file("8192"),
+				"memory.high": file("4096"), "memory.current": file("1024"),
+			},
+			want: limits{math.Inf(1), 4096, 3072},
+		},
+		{
+			name: "memory.high of a parent, and none of its own", group: "0::/web",
+			fs: fstest.MapFS{
+				"cgroup.controllers": file(""), "memory.high": file("4096"),
+				"web/memory.high": file("max"), "web/memory.max": file("8192"),
+			},
+			want: limits{math.Inf(1), 4096, 4096},
+		},
+		{
 			name: "more inactive than in use", group: "0::/",
 			fs: fstest.MapFS{
 				"cgroup.controllers": file(""), "memory.max": file("4096"), "memory.current": file("8"),
