@@ -80,7 +80,7 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	r.delayedConns = delayed
 	limit, setting := fmt.Sprintf("%d file descriptors", size.Files), "LimitNOFILE or ulimit -n"
 	if size.Most(r.agent.handler.InFlight()) == size.Conns {
-		limit, setting = fmt.Sprintf("%d MiB of memory", r.memoryLimit>>20), "MemoryMax or the container's limit"
+		limit, setting = fmt.Sprintf("%d MiB of memory", r.memoryLimit>>20), "MemoryMax, MemoryHigh or the container's limit"
 	}
 	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
 		"client connections were delayed or rejected because the agent is limited to "+limit,

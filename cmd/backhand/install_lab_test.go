@@ -50,7 +50,7 @@ func TestSetup(t *testing.T) {
 }
 
 func TestPackages(t *testing.T) {
-	lab.Need(t, "root", "ip", "lintian", "rpmbuild", "python3", "systemd-analyze")
+	lab.Need(t, "root", "ip", "lintian", "logrotate", "rpmbuild", "python3", "systemd-analyze")
 	lab.Lock(t)
 	dir := t.TempDir()
 	env := []string{"DIR=" + dir, "URL=file://" + dir + "/origin", "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000"}

@@ -32,6 +32,7 @@ func requirements() []requirement {
 		{"keepalived", requireProgram("keepalived"), "keepalived"},
 		{"dnsmasq", requireProgram("dnsmasq"), "dnsmasq-base"},
 		{"lintian", requireProgram("lintian"), "lintian"},
+		{"logrotate", requireProgram("logrotate"), "logrotate"},
 		{"rpmbuild", requireProgram("rpmbuild"), "rpm"},
 		{"curl", requireProgram("curl"), "curl"},
 		{"nghttp", requireProgram("nghttp"), "nghttp2-client"},

@@ -4,7 +4,7 @@ said 'pkg:golang/golang.org/x/sys@v'
 dpkg() { command dpkg --no-triggers --path-include='*' "$@"; }
 start() {
 	backhand setup -n --balancer --no-keys | sed -n '/^# Written/,$p' >/etc/backhand/backhand.toml
-	echo '# edited' >>/etc/backhand/backhand.toml
+	printf '[log]\naccess = "/var/log/backhand/access.log"\n# edited\n' >>/etc/backhand/backhand.toml
 	systemctl enable --now backhand.service
 }
 
@@ -22,8 +22,36 @@ COMP_LINE='backhand status --wa' COMP_POINT=20 COMP_WORDS=(backhand status --wa)
 _backhand
 [ "${COMPREPLY[*]}" = --watch ]
 
-: It is upgraded while the agent runs.
+for unit in /usr/lib/systemd/system/backhand{,-addresses}.service; do
+	grep -x SupplementaryGroups=backhand-keys $unit
+	grep -x SystemCallErrorNumber=EPERM $unit
+done
+
+: needrestart, which evaluates its files as Perl, defers only these two services.
+exits 0 perl -e 'do "/etc/needrestart/conf.d/backhand.conf"; die $@ if $@; %rc = %{$nrconf{override_rc}};
+	for $unit (@ARGV) { print "$unit;" if grep { $unit =~ /$_/ && !$rc{$_} } keys %rc }' backhand{,-addresses,-send}.service
+said '^backhand.service;backhand-addresses.service;$'
+
+: logrotate works without a running agent, and makes a running one reopen its log.
+install -D /dev/stdin bin/systemctl <<'END'
+#!/bin/sh
+[ "$*" = "kill -s USR1 --kill-who=main backhand.service" ] || exec /usr/bin/systemctl "$@"
+kill -s USR1 "$(cat /var/lib/backhand/lock)"
+END
+rotate() {
+	echo line >>/var/log/backhand/access.log
+	PATH=/tmp/bin:$PATH logrotate --force --state /tmp/rotated /etc/logrotate.d/backhand
+}
+mkdir -p /var/log/private/backhand
+ln -s private/backhand /var/log/backhand # as DynamicUser does
+rotate
+[ ! -e /var/log/backhand/access.log ]
 start
+rotate
+soon test -e /var/log/backhand/access.log
+[ -s /var/log/backhand/access.log.2.gz ]
+
+: It is upgraded while the agent runs.
 dpkg-deb -R dist/*.deb next
 sed -i 's/^Version: .*/Version: 1.0.1/' next/DEBIAN/control
 dpkg-deb -Znone -b next next.deb
@@ -39,12 +67,14 @@ grep edited /etc/backhand/backhand.toml
 dpkg -P backhand
 [ ! -e /etc/backhand ]
 [ ! -e /var/lib/backhand ]
+[ ! -e /etc/logrotate.d/backhand ]
 
 : The rpm, which knows nothing of what dpkg has installed.
 groupdel backhand-keys
 rpm() { command rpm --nodeps --dbpath /tmp/rpm "$@"; }
 rpm -U dist/*.rpm
 rpm -V backhand
+[ "$(command rpm --dbpath /tmp/rpm -qc backhand | xargs)" = "/etc/logrotate.d/backhand /etc/needrestart/conf.d/backhand.conf" ]
 getent group backhand-keys
 start
 exits 0 rpm --reinstall dist/*.rpm
