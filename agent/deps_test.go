@@ -37,6 +37,7 @@ var arrows = map[string]string{
 
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
+		"proxy/internal/redirectloop " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
@@ -54,6 +55,8 @@ var arrows = map[string]string{
 	"proxy/internal/hop":           "gossip/node proxy/h1 proxy/internal/failure proxy/internal/headers",
 	"proxy/internal/proxyprotocol": "proxy/internal/headers proxy/internal/socket",
 	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
+
+	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/netset":   "",

@@ -39,6 +39,9 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 	x.prepareHopHeaders(x.refusalValue())
 	x.status = status
+	if x.reason == failure.RouteRedirect {
+		x.watchForRedirectLoop()
+	}
 	writeErr := x.writeResponseHeader(nil)
 	if writeErr == nil && text != "" && x.req.MethodID != h1.MethodHead {
 		x.bytesSent = int64(len(text))

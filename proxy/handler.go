@@ -19,6 +19,7 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/redirectloop"
 	"backhand/proxy/internal/spool"
 )
 
@@ -81,6 +82,7 @@ type Handler struct {
 	via20           []byte
 	hedging         hedgeState
 	classes         requestClasses
+	redirectLoops   redirectloop.Detector
 }
 
 // New returns a handler.
@@ -168,7 +170,7 @@ func (h *Handler) Drain(ctx context.Context) error {
 	return err
 }
 
-// Finding is a problem that keeps a route's rules from working as intended.
+// Finding is a problem that keeps a route or its rules from working as intended.
 type Finding struct {
 	Kind   string // one of FindingKinds
 	Text   string // the problem, followed by Remedy
@@ -184,10 +186,14 @@ const (
 	findingRate   = "rate"
 	findingUsers  = "users"
 	findingBuffer = "buffer"
+
+	findingRedirectLoop = "redirect"
 )
 
 // FindingKinds returns the kinds that findings have.
-func FindingKinds() []string { return []string{findingRate, findingUsers, findingBuffer} }
+func FindingKinds() []string {
+	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop}
+}
 
 // Findings returns the current findings.
 func (h *Handler) Findings() (out []Finding) {
@@ -204,7 +210,7 @@ func (h *Handler) Findings() (out []Finding) {
 			out = append(out, newFinding(findingUsers, problem, "fix the password file", time.Time{}))
 		}
 	}
-	return append(out, h.bufferFindings()...)
+	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings())
 }
 
 // A message that clients can trigger is logged at most logBurst times per logPeriod.

@@ -49,6 +49,7 @@ func (x *exchange) relay() {
 	}
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
 	x.rewriteResponseURLs()
+	x.watchForRedirectLoop()
 	x.prepareHopHeaders("")
 	x.addSessionCookie()
 	err := x.writeResponseHeader(x.responseVia())

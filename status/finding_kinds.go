@@ -189,6 +189,12 @@ var findingKinds = []findingKind{
 		fix:     "Add your proxy to `proxy.trusted_proxies`.",
 	},
 	{
+		name:     "redirect",
+		headline: "sees a redirect loop",
+		meaning:  "A site redirects requests to their own URL, so clients get no page.",
+		fix:      "See [redirect loops](troubleshooting.md#redirect-loops).",
+	},
+	{
 		name:    "reload",
 		meaning: "The last reload failed. The previous configuration is still in use.",
 		fix:     "Run `backhand check`, correct the file and reload.",

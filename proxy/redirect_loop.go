@@ -1,0 +1,50 @@
+package proxy
+
+import (
+	"fmt"
+	"slices"
+
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/rate"
+	"backhand/proxy/internal/redirectloop"
+)
+
+// watchForRedirectLoop shows the response in x.res to the loop detector. Its URLs must have been
+// rewritten, and the agent's own session cookie not added yet.
+func (x *exchange) watchForRedirectLoop() {
+	if x.at.fallbackURL != nil {
+		return // the response is for another URL
+	}
+	site := redirectloop.Site{Scheme: x.client.Proto, Host: headers.HostName(x.requestedHost())}
+	switch {
+	case x.status/100 != 3 || x.status == 304 ||
+		!redirectloop.PointsToSelf(&x.req, x.res, site.Scheme, x.clientAuthority()):
+		x.h.redirectLoops.RecordResponse(site, headers.UnsafeString(x.req.Path), x.status)
+	case redirectloop.MayProgress(&x.req, x.res), x.overridesResponseHeader([]byte("Location")),
+		!x.client.PeerTrusted && redirectloop.MayOverrideURL(&x.req):
+		// The redirect is evidence neither of an outage nor of health.
+	default:
+		namesHost := func(r *route) bool { return slices.Contains(r.hostNames, site.Host) }
+		x.h.redirectLoops.RecordRedirect(redirectloop.Redirect{
+			Site: site, Path: headers.UnsafeString(x.req.Path),
+			Client: uint64(rate.KeyOf(x.client.Client)), Named: x.routes.first(namesHost) != nil,
+		}, x.now)
+	}
+}
+
+// redirectLoopFindings reports the first few sites that redirect requests to their own URL.
+func (h *Handler) redirectLoopFindings() (out []Finding) {
+	const maxFindings = 8
+	loops := h.redirectLoops.Loops(h.cfg.Now())
+	for _, l := range loops[:min(len(loops), maxFindings)] {
+		problem := fmt.Sprintf("%s://%s redirects requests to their own URL, so clients get no page",
+			l.Scheme, l.Host)
+		remedy := "correct the redirect in the web server, the application or the route"
+		if l.Scheme == "https" {
+			remedy = "if the web server redirects HTTP to HTTPS, use its HTTPS port as the origin or " +
+				"member, or make it redirect only if X-Forwarded-Proto is not https"
+		}
+		out = append(out, newFinding(findingRedirectLoop, problem, remedy, l.Since))
+	}
+	return out
+}
