@@ -122,6 +122,7 @@ func (a *Agent) controlHandler() http.Handler {
 		writeJSON(w, redact(a.config.Load(), a.runDiagnostics(r.Context())))
 	})
 	mux.HandleFunc("POST /command", a.serveCommand)
+	mux.HandleFunc("POST /forget", a.serveForget)
 	mux.HandleFunc("POST /upgrade", a.serveUpgrade)
 	mux.HandleFunc("GET /beat", func(w http.ResponseWriter, _ *http.Request) {
 		boot, sequence := a.gossip.Latest()

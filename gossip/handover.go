@@ -19,6 +19,7 @@ type handoverNode struct {
 	Node  *node.Node
 	Ago   time.Duration // time since its last beat
 	Brief bool          // the node is out of focus
+	Known time.Duration // time since it was first heard; 0 if unknown
 }
 
 // HandOver closes the transports without notifying peers, and returns the JSON state with which a
@@ -30,7 +31,11 @@ func (g *Gossiper) HandOver() (state []byte, resume func(), err error) {
 	e := handoverState{Sequence: g.sequence.Load(), Notes: g.noteSequence.Load()}
 	g.mu.Lock()
 	for id, n := range g.table.nodes {
-		e.Nodes = append(e.Nodes, handoverNode{n.publishedNode(id), now.Sub(n.receivedAt), n.detail == nil})
+		h := handoverNode{Node: n.publishedNode(id), Ago: now.Sub(n.receivedAt), Brief: n.detail == nil}
+		if !n.firstHeardAt.IsZero() {
+			h.Known = now.Sub(n.firstHeardAt)
+		}
+		e.Nodes = append(e.Nodes, h)
 	}
 	g.mu.Unlock()
 	state, err = json.Marshal(e)
@@ -57,8 +62,15 @@ func (g *Gossiper) TakeOver(state []byte) error {
 		if h.Node == nil {
 			continue
 		}
-		if g.table.Observe(&wire.Beat{Node: *h.Node, Part: 1, Parts: 1}, h.Node.From, now.Add(-h.Ago)) == Added && h.Brief {
-			g.table.nodes[h.Node.ID].dropDetail()
+		if g.table.Observe(&wire.Beat{Node: *h.Node, Part: 1, Parts: 1}, h.Node.From, now.Add(-h.Ago)) != Added {
+			continue
+		}
+		entry := g.table.nodes[h.Node.ID]
+		if entry.firstHeardAt = (time.Time{}); h.Known > 0 {
+			entry.firstHeardAt = now.Add(-h.Known)
+		}
+		if h.Brief {
+			entry.dropDetail()
 		}
 	}
 	return err

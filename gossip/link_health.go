@@ -215,6 +215,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 		}
 		g.checkNetwork(now, changes.pollChanges())
 		g.recoverFromClone(now)
+		g.supersedeSilentNodes(now)
 		logger.logChanges(g.cfg.Log, g.Findings(now), now)
 	}
 }

@@ -106,7 +106,7 @@ func (t *Table) Len() int { return len(t.nodes) }
 // isSilent reports whether the node is in the table but has missed enough beats to count as gone.
 func (t *Table) isSilent(id node.ID, now time.Time) bool {
 	e := t.nodes[id]
-	return e != nil && now.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
+	return e != nil && e.isSilent(now)
 }
 
 // Observe applies a beat, given its source address and arrival time. It retains only b's strings.
@@ -164,7 +164,7 @@ func (t *Table) addNode(b *wire.Beat, from netip.Addr, at time.Time) Result {
 	if len(t.nodes) >= t.maxNodes || n.Key == 0 && t.unencryptedByAddr[from] >= MaxUnsealed {
 		return Full
 	}
-	e := &tableEntry{lastEncrypted: m.lastEncrypted, notes: m.notes, wantDetail: true}
+	e := &tableEntry{lastEncrypted: m.lastEncrypted, notes: m.notes, wantDetail: true, firstHeardAt: at}
 	if r := t.checkFarms(e, b, true); r != Updated {
 		return r
 	}
@@ -331,17 +331,22 @@ func (t *Table) evictSilent(now time.Time) {
 
 func (t *Table) removeFunc(silent func(*tableEntry) bool) (gone []node.ID) {
 	for id, e := range t.nodes {
-		if !silent(e) {
-			continue
+		if silent(e) {
+			t.remove(id)
+			gone = append(gone, id)
 		}
-		t.serviceCount -= len(e.farms)
-		t.trafficCount -= len(e.traffic)
-		t.countUnencrypted(e, -1)
-		delete(t.nodes, id)
-		t.addTombstone(id, e)
-		gone = append(gone, id)
 	}
 	return gone
+}
+
+// remove removes a node, which must be in the table.
+func (t *Table) remove(id node.ID) {
+	e := t.nodes[id]
+	t.serviceCount -= len(e.farms)
+	t.trafficCount -= len(e.traffic)
+	t.countUnencrypted(e, -1)
+	delete(t.nodes, id)
+	t.addTombstone(id, e)
 }
 
 // addTombstone remembers a removed node's last beat, replacing the oldest tombstone if necessary.

@@ -18,6 +18,7 @@ type tableEntry struct {
 	addr           netip.AddrPort
 	from           netip.Addr
 	receivedAt     time.Time
+	firstHeardAt   time.Time     // zero if unknown; see removeSuperseded
 	sampleAge      time.Duration // age of the metrics when they were sent
 	interval       time.Duration
 	state          node.State
@@ -210,7 +211,12 @@ func (e *tableEntry) startsNewSequence(n *node.Node, at time.Time) bool {
 // Without keys, one forged beat with the maximum boot number could otherwise silence a node
 // forever. This never applies to encrypted beats, because it would allow replays.
 func (e *tableEntry) allowsBootRollback(n *node.Node, at time.Time) bool {
-	return e.keyID == 0 && n.Boot < e.lastBeat.boot && at.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
+	return e.keyID == 0 && n.Boot < e.lastBeat.boot && e.isSilent(at)
+}
+
+// isSilent reports whether the node has missed enough beats to count as gone.
+func (e *tableEntry) isSilent(now time.Time) bool {
+	return now.Sub(e.receivedAt) > node.Beats(e.interval, node.SilentBeats)
 }
 
 // isEvictable reports whether the node has been silent long enough to be removed early.

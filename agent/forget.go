@@ -1,0 +1,166 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/agent/internal/channel"
+	"backhand/gossip/node"
+)
+
+// forgetMessage is the channel message type of 'backhand forget'. Its body is a Command.
+const forgetMessage = "forget"
+
+// Limits for passing the command on to all peers. The control client times out after 30 s.
+const (
+	maxConcurrentForgets = 64
+	forgetTimeout        = 20 * time.Second
+)
+
+// Forget removes the silent nodes with the given name, address or ID from the local agent and, if
+// keys are enforced, from its peers. It returns a description of the result for the user.
+func (c *Client) Forget(ctx context.Context, name, user string) (report string, err error) {
+	err = c.call(ctx, http.MethodPost, "/forget", Command{Node: name, User: user}, &report)
+	return report, err
+}
+
+// initForget registers the handler for the command from other nodes. node.obey does not apply:
+// each agent removes only nodes that are silent in its own view, which changes no node's state.
+func (a *Agent) initForget() {
+	channel.Handle(a.channel, forgetMessage, func(*node.Node) error { return nil },
+		func(from *node.Node, c Command) (int, error) {
+			forgotten, err := a.forgetLocally(c, from.Name)
+			return len(forgotten), err
+		})
+}
+
+func (a *Agent) serveForget(w http.ResponseWriter, r *http.Request) {
+	var c Command
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&c); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	report, err := a.forget(r.Context(), c)
+	if err != nil {
+		http.Error(w, node.Printable(err.Error()), http.StatusConflict)
+		return
+	}
+	writeJSON(w, report)
+}
+
+// forget runs the command locally and on all live peers. Peers are asked even if this agent does
+// not know the node, because it may have restarted or forgotten the node earlier.
+func (a *Agent) forget(ctx context.Context, c Command) (report string, err error) {
+	cfg := a.config.Load()
+	forgotten, err := a.forgetLocally(c, cfg.Node.Name)
+	if err != nil {
+		return "", err
+	}
+	var lines []string
+	if len(forgotten) > 0 {
+		lines = append(lines, "this agent forgot "+joinTruncated(forgotten))
+	}
+	s, now := a.snapshot.Load(), time.Now()
+	peers := a.gossip.Matching(func(n *node.Node) bool { return isAlive(s, n, now) })
+	var agents int
+	var failures []string
+	if a.channel.Enabled() {
+		agents, failures = a.forgetOnPeers(ctx, c, peers)
+	} else if len(peers) > 0 {
+		failures = []string{"keys are not enforced"}
+	}
+	if agents > 0 {
+		lines = append(lines, fmt.Sprintf("%d of %d other agents forgot it", agents, len(peers)))
+	}
+	if len(lines) == 0 {
+		return "", a.nothingToForgetError(c.Node)
+	}
+	if len(failures) > 0 {
+		lines = append(lines, "run the command on the other agents that still list the node: "+
+			joinTruncated(failures))
+	}
+	for i := range lines {
+		lines[i] = node.Printable(lines[i])
+	}
+	return strings.Join(lines, "\n"), nil
+}
+
+// forgetLocally removes the silent nodes that c names and describes them. It fails if c names only
+// nodes that are still running.
+func (a *Agent) forgetLocally(c Command, host string) (forgotten []string, err error) {
+	if !a.upgradeMu.TryRLock() {
+		return nil, errUpgrading // the new process would miss the change
+	}
+	defer a.upgradeMu.RUnlock()
+	s, now := a.snapshot.Load(), time.Now()
+	matches := a.gossip.Matching(func(n *node.Node) bool { return identifiesNode(c.Node, n) })
+	for _, n := range matches {
+		if listed := s.Node(n.ID); (listed == nil || !listed.Kept) && a.gossip.Forget(n.ID, now) {
+			forgotten = append(forgotten, fmt.Sprintf("%s (%v)", n.Name, n.Addr))
+		}
+	}
+	if len(forgotten) == 0 && len(matches) > 0 {
+		return nil, fmt.Errorf("%s (%v) is still live: stop its agent and wait for %v, or use "+
+			"'backhand drain' to take it out of service", matches[0].Name, matches[0].Addr,
+			matches[0].Beats(node.SilentBeats).Round(time.Second)+time.Second)
+	}
+	if len(forgotten) > 0 {
+		a.log.Info("executed a command", "command", forgetMessage, "nodes", joinTruncated(forgotten),
+			"by", formatActor(c.User, host))
+		a.waitForSnapshot()
+	}
+	return forgotten, nil
+}
+
+// identifiesNode reports whether text is the name, address or ID of n.
+func identifiesNode(text string, n *node.Node) bool {
+	return strings.EqualFold(text, n.Name) ||
+		slices.Contains([]string{n.Addr.String(), n.Addr.Addr().String(), n.ID.String(), n.ID.Short()}, text)
+}
+
+// forgetOnPeers sends c to peers, and returns how many of them forgot a node and which failed.
+func (a *Agent) forgetOnPeers(ctx context.Context, c Command, peers []*node.Node) (agents int, failures []string) {
+	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
+	counts, errs := make([]int, len(peers)), make([]error, len(peers))
+	slots := make(chan struct{}, maxConcurrentForgets)
+	var wg sync.WaitGroup
+	for i, n := range peers {
+		if n.Direct { // an announce-only agent cannot be called, and has no status page
+			continue
+		}
+		slots <- struct{}{}
+		wg.Go(func() {
+			errs[i] = a.channel.Call(ctx, n, forgetMessage, c, &counts[i])
+			<-slots
+		})
+	}
+	wg.Wait()
+	for i, n := range peers {
+		if errs[i] != nil {
+			failures = append(failures, fmt.Sprintf("%s (%v)", n.Name, errs[i]))
+		} else if counts[i] > 0 {
+			agents++
+		}
+	}
+	return agents, failures
+}
+
+// nothingToForgetError explains why name matches no peer.
+func (a *Agent) nothingToForgetError(name string) error {
+	for _, f := range a.snapshot.Load().Farms {
+		if slices.ContainsFunc(f.Members, func(m *node.Member) bool { return m.Node == nil && m.Name == name }) {
+			return fmt.Errorf("%s has no agent: remove it from [[farm]] and reload", name)
+		}
+	}
+	if _, err := a.resolveNode(name); err != nil {
+		return err
+	}
+	return fmt.Errorf("%q is this node: stop its agent and run the command on another host", name)
+}
