@@ -88,6 +88,7 @@ func (a *Agent) initShared(cfg *config.Config) (err error) {
 	}
 	a.channel = a.newChannel()
 	a.initCommands()
+	a.initForget()
 	a.metrics = status.NewMetrics(a.statusInfo)
 	a.farmStore, err = farm.New(farm.Config{Self: a.state.id, Layout: farmLayout(cfg), Dir: a.state.dir, Log: a.log, Start: a.started, Said: a.recordStateChange})
 	if err != nil {

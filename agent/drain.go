@@ -219,7 +219,7 @@ func (a *Agent) resolveNode(name string) (*node.Node, error) {
 	var names []string
 	matches := func(n *node.Node) bool {
 		names = append(names, n.Name)
-		return strings.EqualFold(name, n.Name) || slices.Contains([]string{n.Addr.String(), n.Addr.Addr().String(), n.ID.String(), n.ID.Short()}, name)
+		return identifiesNode(name, n)
 	}
 	all := a.gossip.Matching(matches)
 	if matches(self) {

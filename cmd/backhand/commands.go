@@ -31,6 +31,7 @@ func commandGroups() []commandGroup {
 			doctorCommand(),
 			drainCommand(),
 			undrainCommand(),
+			forgetCommand(),
 			reloadCommand(),
 			upgradeCommand(),
 			mirrorCommand(),

@@ -82,10 +82,16 @@ groups:
           summary: "{{ $labels.instance }} has a finding of kind {{ $labels.kind }}"
           description: See its status page or backhand status for the fix.
 
+      # A short-lived certificate is not overdue until the last sixth of its lifetime.
       - alert: BackhandCertificateEnds
-        expr: min by (job, names) (backhand_certificate_end_timestamp_seconds) - time() < 86400
+        expr: |
+          min by (job, names) (
+            backhand_certificate_end_timestamp_seconds - time() < 86400
+            unless backhand_certificate_end_timestamp_seconds - time()
+              > (backhand_certificate_end_timestamp_seconds - backhand_certificate_start_timestamp_seconds) / 6
+          )
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "The certificate for {{ $labels.names }} expires within a day"
+          summary: "The certificate for {{ $labels.names }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}"
           description: The status page shows any error from ordering or loading it.

@@ -115,3 +115,25 @@ tests:
         eval_time: 3m
         exp_samples:
           - { labels: '{alertname="BackhandNoNews", job="dead", severity="critical"}', value: 1 }
+
+  - name: a short-lived certificate is critical only when its renewal is overdue
+    interval: 1m
+    input_series:
+      - { series: 'backhand_verdict_level', values: 0+0x10 }
+      - { series: 'backhand_certificate_start_timestamp_seconds{names="24h, due"}', values: -57600+0x10 }
+      - { series: 'backhand_certificate_end_timestamp_seconds{names="24h, due"}', values: 28800+0x10 }
+      - { series: 'backhand_certificate_start_timestamp_seconds{names="24h, overdue"}', values: -75600+0x10 }
+      - { series: 'backhand_certificate_end_timestamp_seconds{names="24h, overdue"}', values: 10800+0x10 }
+      - { series: 'backhand_certificate_start_timestamp_seconds{names="90d, 2 left"}', values: -7603200+0x10 }
+      - { series: 'backhand_certificate_end_timestamp_seconds{names="90d, 2 left"}', values: 172800+0x10 }
+      - { series: 'backhand_certificate_start_timestamp_seconds{names="90d, last day"}', values: -7696000+0x10 }
+      - { series: 'backhand_certificate_end_timestamp_seconds{names="90d, last day"}', values: 80000+0x10 }
+      - { series: 'backhand_certificate_start_timestamp_seconds{names="expired"}', values: -90000+0x10 }
+      - { series: 'backhand_certificate_end_timestamp_seconds{names="expired"}', values: -3600+0x10 }
+    promql_expr_test:
+      - expr: count by (names) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{names="24h, overdue"}', value: 1 }
+          - { labels: '{names="90d, last day"}', value: 1 }
+          - { labels: '{names="expired"}', value: 1 }
