@@ -107,6 +107,7 @@ type Agent struct {
 
 	live      *node.LiveSet // like highWater, used only while building snapshots
 	highWater node.HighWater
+	balancing balancingConfig
 
 	describeMu    sync.Mutex
 	lastSample    time.Time   // last successful host sample

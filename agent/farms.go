@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,16 +78,8 @@ func farmLayout(cfg *config.Config) (l farm.Layout) {
 		}
 		l.Farms = append(l.Farms, e)
 	}
-	add := func(name string) {
-		if !slices.ContainsFunc(l.Farms, func(e farm.FarmEntry) bool { return e.Name == name }) {
-			l.Farms = append(l.Farms, farm.FarmEntry{Name: name})
-		}
-	}
-	for _, s := range cfg.Serve {
-		add(s.Farm)
-	}
-	for r := range farmRoutes(cfg) {
-		add(r.Farm)
+	for _, name := range configuredFarms(cfg)[len(cfg.Farm):] {
+		l.Farms = append(l.Farms, farm.FarmEntry{Name: name})
 	}
 	return l
 }

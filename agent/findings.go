@@ -73,12 +73,12 @@ const clusterFindingsDelay = 10 * time.Second
 
 // unavailableFarmFindings reports routed farms that have no available member.
 func unavailableFarmFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
-	var seen []string
+	seen := map[string]bool{}
 	for r := range farmRoutes(cfg) {
-		if slices.Contains(seen, r.Farm) {
+		if seen[r.Farm] {
 			continue
 		}
-		seen = append(seen, r.Farm)
+		seen[r.Farm] = true
 		f := s.Farm(r.Farm)
 		if f == nil || len(f.Members) == 0 {
 			out = append(out, emptyFarmFinding(r, s))

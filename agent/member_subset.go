@@ -122,11 +122,12 @@ func farmChains(cfg *config.Config, s *node.Snapshot) (all []farmChain) {
 	return all
 }
 
-// configuredFarms returns the distinct farm names in cfg.
+// configuredFarms returns the distinct farm names in cfg, beginning with those of cfg.Farm.
 func configuredFarms(cfg *config.Config) (names []string) {
+	seen := map[string]bool{}
 	add := func(name string) {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
+		if !seen[name] {
+			seen[name], names = true, append(names, name)
 		}
 	}
 	for i := range cfg.Farm {

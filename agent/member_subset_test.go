@@ -92,7 +92,7 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 		precomputeChain(s, chain, "web", now)
 		var got []string
 		for _, f := range s.Farms {
-			if f.Prepared[chain] != nil {
+			if len(f.Prepared) > 0 {
 				got = append(got, f.Name)
 			}
 		}

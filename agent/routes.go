@@ -74,9 +74,10 @@ func (rs *proxyConfigurer) buildSite(cfg *config.Config, serves []*localOrigin) 
 	for _, f := range cfg.Farm {
 		site.Physicals[f.Name] = rs.upstreamOptions(f.Reach)
 	}
+	allow := cfg.Status.Allow // an open status page must not keep all of cfg in memory
 	site.Status = status.NewHandler(status.Config{
 		Prefix: cfg.Status.Path, Source: rs.agent.statusInfo, Metrics: rs.agent.metrics.Handler(), Explain: rs.agent.explainForStatusPage,
-		Allow: func(addr netip.Addr) bool { return component.ContainsAddr(cfg.Status.Allow, addr) },
+		Allow: func(addr netip.Addr) bool { return component.ContainsAddr(allow, addr) },
 	})
 	for _, s := range serves {
 		site.Origins = append(site.Origins, rs.proxyOrigin(s))
@@ -236,11 +237,15 @@ func checkUserFiles(old, cfg *config.Config) error {
 		for _, r := range c.Route {
 			all = append(all, r.Users)
 		}
-		return all
+		slices.Sort(all)
+		return slices.Compact(all)
 	}
 	before := files(old)
 	for _, file := range files(cfg) {
-		if _, err := os.Stat(file); err != nil && !slices.Contains(before, file) {
+		if _, known := slices.BinarySearch(before, file); known {
+			continue
+		}
+		if _, err := os.Stat(file); err != nil {
 			return fmt.Errorf("users: %w: correct the path, or create the file with 'htpasswd -cB'",
 				err)
 		}

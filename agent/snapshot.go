@@ -78,6 +78,7 @@ func (a *Agent) publishSnapshot() time.Time {
 	a.athenaAPI.ExpireAssignments(now)
 	lastHeard := a.gossipGap.lastHeard(now)
 	cfg, listed, farms := a.farms.current(lastHeard)
+	cfg = a.balancing.reduce(cfg)
 	known := gossipFocus(cfg, a.snapshot.Load(), a.state.id)
 	known.Addrs = a.heartbeat.Addrs() // a node overrides an Apache heartbeat from its address
 	nodes, others := a.gossip.Survey(now, known)

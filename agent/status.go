@@ -63,10 +63,11 @@ func (a *Agent) statusInfo() (*node.Snapshot, status.Info) {
 
 // warnings returns the configuration warnings and those detected at run time.
 func (a *Agent) warnings(cfg *config.Config) []string {
-	isFinding := func(w string) bool {
-		return slices.ContainsFunc(cfg.Access.Warnings, func(a config.AccessWarning) bool { return a.Text == w })
+	isFinding := map[string]bool{}
+	for _, w := range cfg.Access.Warnings {
+		isFinding[w.Text] = true
 	}
-	all := slices.DeleteFunc(slices.Clone(cfg.Warnings), isFinding)
+	all := slices.DeleteFunc(slices.Clone(cfg.Warnings), func(w string) bool { return isFinding[w] })
 	if n := a.gossip.Counters().Clones; n > 0 {
 		all = append(all, fmt.Sprintf("received %d beats from another agent with this node's id: "+
 			"if its state_dir was copied from this host, remove the copy and restart that agent", n))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"unique"
 
 	"backhand/gossip/node"
 )
@@ -20,6 +21,14 @@ type Chain struct {
 	dropCounts       []atomic.Uint64 // per step
 	numPrecomputed   int             // number of leading steps that can be precomputed
 	lastOrderingStep int             // later steps use only its first candidate; -1 if none
+
+	// preparedKey is the key in node.Farm.Prepared. Chains with the same steps share it.
+	preparedKey unique.Handle[chainIdentity]
+}
+
+type chainIdentity struct {
+	registry *Registry
+	steps    string
 }
 
 // StepError is an error in one step of a chain.
@@ -59,6 +68,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 		return nil, errs
 	}
 	c.dropCounts = make([]atomic.Uint64, len(c.steps))
+	c.preparedKey = unique.Make(chainIdentity{r, fmt.Sprintf("%q", c.stepTexts)})
 	c.preferOnlyLiveMembers()
 	c.planShortcuts()
 	return c, nil

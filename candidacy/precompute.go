@@ -28,6 +28,7 @@ type cachedStep struct {
 // Prepare runs the leading steps that depend only on the snapshot and caches the result in farm,
 // which must not be published yet. Requests start from that result, so they examine dozens of
 // members instead of thousands. It returns the number of candidates left, or 0 for a nil farm.
+// The result also serves other chains with the same steps from the same registry.
 func (c *Chain) Prepare(farm *node.Farm, now time.Time) (left int) {
 	if farm == nil || farm.Prepared == nil {
 		return 0
@@ -50,7 +51,7 @@ func (c *Chain) Prepare(farm *node.Farm, now time.Time) (left int) {
 		}
 	}
 	p.candidates = slices.Clip(p.candidates)
-	farm.Prepared[c] = p
+	farm.Prepared[c.preparedKey] = p
 	return len(p.candidates)
 }
 
@@ -93,7 +94,7 @@ func (c *Chain) AppendCandidates(dst []*node.Member, req *Request, tried []*node
 	if req.Farm == nil {
 		return dst
 	}
-	if p, ok := req.Farm.Prepared[c].(*precomputed); ok {
+	if p, ok := req.Farm.Prepared[c.preparedKey].(*precomputed); ok {
 		start := len(dst)
 		if dst = appendReachableFirst(dst, req, p.candidates); len(dst) > start {
 			req.precomputed = p

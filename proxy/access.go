@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -45,15 +46,21 @@ func newAccessState(s *Site, old *site, now time.Time) accessState {
 		}
 	}
 	open(s.StatusUsers)
+	type limiterKey struct {
+		label string
+		rate  Rate
+	}
+	oldLimiters := map[limiterKey]*rate.Limiter{}
+	for i, r := range slices.Backward(old.Routes.list()) {
+		oldLimiters[limiterKey{r.label, r.Rate}] = old.access.limiters[i]
+	}
 	g.limiters = make([]*rate.Limiter, len(s.Routes.list()))
 	for i, r := range s.Routes.list() {
 		open(r.Users)
 		if !hasRate(r) {
 			continue
 		}
-		if same := matchedRoutes(old.Routes.list()).first(func(o *route) bool { return o.label == r.label && o.Rate == r.Rate }); same != nil {
-			g.limiters[i] = old.access.limiters[same.index]
-		} else {
+		if g.limiters[i] = oldLimiters[limiterKey{r.label, r.Rate}]; g.limiters[i] == nil {
 			g.limiters[i] = rate.New(r.Rate.interval(), r.Rate.burst(), now)
 		}
 	}

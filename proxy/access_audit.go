@@ -48,7 +48,7 @@ const (
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
 func (s *Site) Bypasses() (all []Bypass) {
-	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}}
+	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
 		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
 			// Other rules are irrelevant.
@@ -58,8 +58,8 @@ func (s *Site) Bypasses() (all []Bypass) {
 			continue
 		}
 		a.found = nil
-		for _, o := range s.Routes.list() {
-			if o != p && (o.Farm != "" || !o.isTerminal) && routesOverlap(p, o) {
+		for _, o := range s.Routes.scopes().overlapping(p) {
+			if len(a.found) < maxBypasses && routesOverlap(p, o) {
 				a.checkShadowing(p, o, kinds)
 			}
 		}
@@ -119,10 +119,11 @@ func (k ruleKind) stillApplies(r, p *route) bool {
 
 // accessAudit is the state of one call of Bypasses.
 type accessAudit struct {
-	site       *site
-	solver     when.Solver
-	conditions map[*route]*when.Condition // see matchCondition
-	found      []Bypass                   // for the current route
+	site           *site
+	solver         when.Solver
+	conditions     map[*route]*when.Condition // see matchCondition
+	pathConditions map[*route]*when.Condition
+	found          []Bypass // for the current route
 }
 
 // bypassQuery asks whether requests that meet a condition reach servedBy without a rule of
@@ -149,7 +150,7 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 				// one to an access rule too, but that has to be declared.
 				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
 				if k.inheritable && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
-					both := when.All(a.matchCondition(p), a.matchCondition(o))
+					both := when.All(a.pathCondition(p), a.pathCondition(o)) // initialGoals adds the host
 					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
 				}
 			}
@@ -164,12 +165,11 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []ruleKind) {
 		return
 	}
 	farms, fallback := a.site.Routes.farmsOf(p), a.site.defaultOrigin
-	var others []*route
-	for _, o := range a.site.Routes.list() {
-		if o != p && slices.Contains(farms, o.Farm) && overlapOnAnyPort(p, o) {
-			others = append(others, o)
-		}
-	}
+	slices.Sort(farms)
+	others := slices.DeleteFunc(a.site.Routes.scopes().overlapping(p), func(o *route) bool {
+		_, found := slices.BinarySearch(farms, o.Farm)
+		return !found
+	})
 	for _, l := range a.listenersOf() {
 		if l.ToHTTPS && !a.mayBeHTTPS(l) {
 			continue
@@ -297,7 +297,7 @@ func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *w
 	if pr.kind.stillApplies(obstacle, pr.protected) && pr.servedBy.Farm != "" {
 		return all[0] // an inheriting route would get the rule from it
 	}
-	for _, r := range a.site.Routes.list() {
+	for _, r := range a.site.Routes.scopes().overlapping(obstacle) {
 		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
 			continue
 		}
@@ -363,9 +363,11 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if pr.host != "" {
 		goals = append(goals, hostCondition(pr.host))
 	}
-	for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each has its own query
-		if !pr.otherHostOrPort && h != pr.host && hostCovers(pr.host, h) {
-			goals = append(goals, when.Not(hostCondition(h)))
+	if !pr.otherHostOrPort && (pr.host == "" || pr.host[0] == '*') {
+		for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each has its own query
+			if h != pr.host && hostCovers(pr.host, h) {
+				goals = append(goals, when.Not(hostCondition(h)))
+			}
 		}
 	}
 	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "192.0.2.1"}
@@ -384,9 +386,16 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 // matchCondition returns the condition that a request matches the route, apart from its port.
 func (a *accessAudit) matchCondition(r *route) *when.Condition {
 	if a.conditions[r] == nil {
-		a.conditions[r] = when.All(hostsCondition(r), pathCondition(r))
+		a.conditions[r] = when.All(hostsCondition(r), a.pathCondition(r))
 	}
 	return a.conditions[r]
+}
+
+func (a *accessAudit) pathCondition(r *route) *when.Condition {
+	if a.pathConditions[r] == nil {
+		a.pathConditions[r] = pathCondition(r)
+	}
+	return a.pathConditions[r]
 }
 
 // describeRequest formats a request for a message.

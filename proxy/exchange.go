@@ -159,6 +159,7 @@ func (x *exchange) cleanUpAfterPanic() {
 func (x *exchange) serve(f downstream, a *connInfo) {
 	x.begin(f, a)
 	err := x.admit()
+	x.site = x.site.routed
 	switch {
 	case err != nil:
 		x.fail(err)

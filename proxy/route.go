@@ -81,6 +81,7 @@ type route struct {
 	matchesPathParams bool     // Path or Files contain ";"
 
 	index                       int             // in the configured order
+	rank                        int             // in the order of precedence, apart from port and host
 	isTerminal                  bool            // it has a farm, a redirect or a fixed response
 	isDenyRule                  bool            // rejects by Files or When; precedes longer paths
 	hasRules                    bool            // it does more than name a farm
@@ -88,9 +89,10 @@ type route struct {
 	redirectTarget              *redirectTarget // may be nil
 	requestRules, responseRules []headerRule
 
-	hostNames       []string    // see hosts
-	allowed, denied *netset.Set // of Allow and Deny
-	derivedRoutes   sync.Map    // see applyChain
+	hostNames       []string        // see hosts
+	hostSet         map[string]bool // of hostNames; nil if they are few
+	allowed, denied *netset.Set     // of Allow and Deny
+	derivedRoutes   sync.Map        // see applyChain
 }
 
 // Label returns the route's name for metrics, logs and pages: Name, or else its hosts, path,
@@ -125,6 +127,12 @@ func (r *route) compile() (errs []error) {
 	}
 	if len(r.Host) == 0 {
 		r.hostNames = []string{""}
+	}
+	if len(r.Host) > maxScannedHosts {
+		r.hostSet = map[string]bool{}
+		for _, h := range r.hostNames {
+			r.hostSet[h] = true
+		}
 	}
 	r.matchesPathParams = strings.Contains(p+strings.Join(r.Files, ""), ";")
 	for _, f := range r.Files {

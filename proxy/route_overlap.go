@@ -41,17 +41,29 @@ func hostCovers(outer, inner string) bool {
 	return outer == "" || outer == inner || outer[0] == '*' && strings.HasSuffix(inner, outer[1:])
 }
 
+// maxScannedHosts is the longest list of hosts that is searched without a map.
+const maxScannedHosts = 8
+
+// hostsCovering returns the route's host names and wildcards that may include host.
+func (r *route) hostsCovering(host string) []string {
+	if r.hostSet == nil {
+		return r.hosts()
+	}
+	return slices.DeleteFunc(append(widerHosts(host), host), func(h string) bool { return !r.hostSet[h] })
+}
+
 // matchesHost reports whether the route includes a host name or wildcard.
 func (r *route) matchesHost(host string) bool {
-	return slices.ContainsFunc(r.hosts(), func(h string) bool { return hostCovers(h, host) })
+	return slices.ContainsFunc(r.hostsCovering(host), func(h string) bool { return hostCovers(h, host) })
 }
 
 // commonHosts returns the host names and wildcards of either route that both routes include.
 func commonHosts(a, b *route) (common []string) {
+	seen := map[string]bool{}
 	for _, r := range [...]*route{a, b} {
 		for _, h := range r.hosts() {
-			if a.matchesHost(h) && b.matchesHost(h) && !slices.Contains(common, h) {
-				common = append(common, h)
+			if a.matchesHost(h) && b.matchesHost(h) && !seen[h] {
+				seen[h], common = true, append(common, h)
 			}
 		}
 	}
@@ -75,7 +87,7 @@ func overlapOnAnyPort(a, b *route) bool {
 
 // hostRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
 func hostRank(r *route, host string) (rank int) {
-	for _, h := range r.hosts() {
+	for _, h := range r.hostsCovering(host) {
 		switch {
 		case h == "" || !hostCovers(h, host):
 		case h[0] == '*':
@@ -123,8 +135,8 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 		farms = append(farms, r.Farm)
 	}
 	var candidates, covering []*route
-	for _, o := range rs.all {
-		if o == r || o.Farm == "" || !routesOverlap(r, o) {
+	for _, o := range rs.scopes().overlapping(r) {
+		if o.Farm == "" || !routesOverlap(r, o) {
 			continue
 		}
 		if r.Farm == "" || o.Inherit == InheritAccess {
@@ -134,13 +146,17 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 			covering = append(covering, o)
 		}
 	}
+	seen := map[string]bool{r.Farm: true}
 	for _, o := range candidates {
+		if seen[o.Farm] {
+			continue
+		}
 		hosts := commonHosts(r, o)
 		shadows := func(c *route) bool {
 			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !routePrecedes(c, o, h) })
 		}
-		if !slices.Contains(farms, o.Farm) && !slices.ContainsFunc(covering, shadows) {
-			farms = append(farms, o.Farm)
+		if !slices.ContainsFunc(covering, shadows) {
+			seen[o.Farm], farms = true, append(farms, o.Farm)
 		}
 	}
 	return farms

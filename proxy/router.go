@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
@@ -22,13 +23,14 @@ type Routes struct {
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
 	hasConditions bool
+	scopes        func() scopeIndex // built on first use, because requests do not need it
 }
 
-// hostRoutes indexes routes by host. Each list has the most specific route first.
+// hostRoutes indexes routes by host.
 type hostRoutes struct {
-	exact    map[string][]*route
-	wildcard map[string][]*route // by the domain after "*."
-	anyHost  []*route
+	exact    map[string]*pathIndex
+	wildcard map[string]*pathIndex // by the domain after "*."
+	anyHost  pathIndex
 }
 
 // NewRoutes compiles the routes, or returns all their errors.
@@ -56,7 +58,9 @@ func NewRoutes(list []Route) (*Routes, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	for _, rt := range slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity) {
+	rs.scopes = sync.OnceValue(func() scopeIndex { return newScopeIndex(rs.all) })
+	for rank, rt := range slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity) {
+		rt.rank = rank
 		if len(rt.Listen) == 0 {
 			rs.anyPort.add(rt)
 		}
@@ -78,16 +82,18 @@ func (rs *Routes) list() []*route {
 
 func (hs *hostRoutes) add(r *route) {
 	if hs.exact == nil {
-		hs.exact, hs.wildcard = map[string][]*route{}, map[string][]*route{}
+		hs.exact, hs.wildcard = map[string]*pathIndex{}, map[string]*pathIndex{}
 	}
 	for _, h := range r.hosts() {
 		switch domain, isPattern := strings.CutPrefix(h, "*."); {
 		case h == "":
-			hs.anyHost = append(hs.anyHost, r)
+			hs.anyHost.add(r)
 		case isPattern:
-			hs.wildcard[domain] = append(hs.wildcard[domain], r)
+			hs.wildcard[domain] = cmp.Or(hs.wildcard[domain], &pathIndex{})
+			hs.wildcard[domain].add(r)
 		default:
-			hs.exact[h] = append(hs.exact[h], r)
+			hs.exact[h] = cmp.Or(hs.exact[h], &pathIndex{})
+			hs.exact[h].add(r)
 		}
 	}
 }
@@ -205,41 +211,44 @@ func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpat
 }
 
 func (hs *hostRoutes) find(ls matchedRoutes, s *routeSearch) matchedRoutes {
-	if list := hs.exact[s.host]; list != nil {
-		ls = s.appendMatches(ls, list)
-	}
+	ls = s.appendMatches(ls, hs.exact[s.host])
 	for domain := s.host; len(hs.wildcard) > 0 && domain != ""; {
 		_, domain, _ = strings.Cut(domain, ".")
 		ls = s.appendMatches(ls, hs.wildcard[domain])
 	}
-	return s.appendMatches(ls, hs.anyHost)
+	return s.appendMatches(ls, &hs.anyHost)
 }
 
-// appendMatches appends the matching routes in list, up to a terminal one that does not inherit.
-// Inheritance passes through routes that respond themselves.
-func (s *routeSearch) appendMatches(ls matchedRoutes, list []*route) matchedRoutes {
-	if s.done {
+// appendMatches appends the matching routes in ix, up to a terminal one that does not inherit.
+// Inheritance passes through routes that respond themselves. ix may be nil.
+func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRoutes {
+	if s.done || ix == nil {
 		return ls
 	}
-	for _, r := range list {
-		if !r.matches(s) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, list) {
-			continue
+	ix.visit(s.pathNoParams, func(r *route) bool {
+		if !r.matches(s) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
+			return true
 		}
 		ls = append(ls, r)
 		if r.isTerminal {
 			s.inheriting = r.Inherit == InheritAccess || s.inheriting && r.Farm == ""
-			if s.done = !s.inheriting; s.done {
-				break
-			}
+			s.done = !s.inheriting
 		}
-	}
+		return !s.done
+	})
 	return ls
 }
 
 // hasException reports whether an earlier conditional route for the same path overrides a deny
 // rule.
-func (s *routeSearch) hasException(denyRule *route, list []*route) bool {
-	r := matchedRoutes(list).first(func(r *route) bool { return r.isTerminal && !r.isDenyRule && r.matches(s) })
+func (s *routeSearch) hasException(denyRule *route, ix *pathIndex) bool {
+	var r *route
+	ix.visit(s.pathNoParams, func(o *route) bool {
+		if o.isTerminal && !o.isDenyRule && o.matches(s) {
+			r = o
+		}
+		return r == nil
+	})
 	// An inheriting route passes over responses, so they cannot exempt it.
 	return r != nil && overridesDenyRule(r, denyRule) && !(s.inheriting && r.Farm == "")
 }

@@ -95,7 +95,11 @@ type site struct {
 	reachByFarm      map[string]*Reach // for physicals
 	defaultReach     Reach             // for physicals without settings
 
-	retainedFarms atomic.Pointer[map[string]*node.Farm] // see KeepFarms
+	retainedFarms *atomic.Pointer[map[string]*node.Farm] // see KeepFarms
+
+	// routed replaces the site once a request has its route. It lacks everything that grows with
+	// the number of routes, so that a long request does not keep that in memory after a reload.
+	routed *site
 
 	listeners []listener
 	access    accessState
@@ -127,7 +131,7 @@ const (
 func DefaultProtocols() []string { return []string{"websocket"} }
 
 func newSite(s *Site) *site {
-	st := &site{Site: *s, listeners: newListeners(s)}
+	st := &site{Site: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)
 	st.BufferTotal = cmp.Or(s.BufferTotal, DefaultBufferTotal)
@@ -149,7 +153,9 @@ func newSite(s *Site) *site {
 	st.agentLimits = hop.HeaderLimits(s.Limits)
 	st.reachByFarm = map[string]*Reach{}
 	for farm, r := range s.Physicals {
-		st.reachByFarm[farm] = &r
+		if r != (Reach{Queue: DefaultQueue, Idle: DefaultIdle}) { // equivalent to defaultReach
+			st.reachByFarm[farm] = &r
+		}
 	}
 	st.hasHedges = slices.ContainsFunc(s.Routes.list(), (*route).hedgingEnabled)
 	st.hiddenCookies = hiddenCookies(s.Routes)
@@ -159,6 +165,8 @@ func newSite(s *Site) *site {
 			st.defaultOrigin = o
 		}
 	}
+	st.routed = new(*st)
+	st.routed.Routes, st.routed.Physicals = nil, nil
 	return st
 }
 

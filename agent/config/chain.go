@@ -104,10 +104,8 @@ func (p *parser) staticMemberCount(farm string) int {
 		return 0
 	}
 	n := 0
-	for _, f := range p.cfg.Farm {
-		if f.Name == farm {
-			n += len(f.Member)
-		}
+	if i := p.farmPosition(farm); i >= 0 {
+		n = len(p.cfg.Farm[i].Member)
 	}
 	if p.servesFarm(farm) {
 		n++

@@ -288,7 +288,7 @@ func TestLoad(t *testing.T) {
 	if c.Path != file || c.Node.Address.String() != "127.0.0.1:80" || c.Node.Name == "" {
 		t.Errorf("path is %q, node %+v", c.Path, c.Node)
 	}
-	if err := os.WriteFile(file, []byte(text+strings.Repeat("#", MaxSize)), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(text+strings.Repeat("#", MaxFileSize)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Load(file, candidacy.Builtin()); err == nil || !strings.Contains(err.Error(), "too large") {

@@ -59,7 +59,7 @@ func isFarmName(s string) bool {
 
 func (p *parser) readFarm(s *section) {
 	f := Farm{Name: p.readFarmName(s, "name")}
-	if slices.ContainsFunc(p.cfg.Farm, func(o Farm) bool { return f.Name != "" && o.Name == f.Name }) {
+	if f.Name != "" && p.hasFarmTable(f.Name) {
 		p.Wrong(s.LineOf("name"), "farm.name %q is defined twice: put all members in one [[farm]]",
 			f.Name)
 	}
@@ -380,8 +380,8 @@ func (c *fallbackLoopFinder) visit(name string, visiting []string) {
 			strings.Join(append(visiting[i:], name), ", "))
 		return
 	}
-	i := slices.IndexFunc(c.cfg.Farm, func(f Farm) bool { return name != "" && f.Name == name })
-	if i < 0 || c.visited[name] {
+	i := c.farmPosition(name)
+	if name == "" || i < 0 || c.visited[name] {
 		return
 	}
 	for _, to := range []node.Forward{c.cfg.Farm[i].Forwards.Off, c.cfg.Farm[i].Forwards.Down} {
@@ -394,7 +394,7 @@ func (c *fallbackLoopFinder) visit(name string, visiting []string) {
 
 // farmSection returns the table of the named farm, which must exist.
 func (p *parser) farmSection(name string) *section {
-	return p.farmTables[slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })]
+	return p.farmTables[p.farmPosition(name)]
 }
 
 // warnFarm warns if farm.chain is set without the Athena API.
@@ -406,10 +406,11 @@ func (p *parser) warnFarm(s *section, f Farm) {
 }
 
 func (p *parser) hasFarmTable(name string) bool {
-	return slices.ContainsFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name })
+	return p.farmPosition(name) >= 0
 }
 
 // hasPhysicals reports whether servers without an agent are listed for the farm.
 func (p *parser) hasPhysicals(name string) bool {
-	return slices.ContainsFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name && len(f.Member) > 0 })
+	i := p.farmPosition(name)
+	return i >= 0 && len(p.cfg.Farm[i].Member) > 0
 }

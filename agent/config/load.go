@@ -10,7 +10,12 @@ import (
 	"backhand/candidacy"
 )
 
-// MaxSize is the maximum size of a configuration file in bytes.
+// MaxFileSize is the maximum size of a configuration file in bytes.
+const MaxFileSize = 16 << 20
+
+// MaxSize was the maximum size of a configuration file.
+//
+// Deprecated: Use [MaxFileSize].
 const MaxSize = 256 << 10
 
 // Option changes how a configuration is validated.
@@ -48,14 +53,14 @@ func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error)
 
 // Parse parses and validates text. name is used only in messages. The error is always *[Errors].
 func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...Option) (*Config, error) {
-	if len(text) > MaxSize {
+	if len(text) > MaxFileSize {
 		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
-			"too large: the maximum is %d bytes", MaxSize)}}
+			"too large: the maximum is %d MiB", MaxFileSize>>20)}}
 	}
 	top := document.Read(name, text, env.LookupEnv)
 	top.Instead = foreignSettingHint
 	p := &parser{Findings: top.Findings, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
-	p.networkFiles = map[string]networkFile{}
+	p.networkFiles, p.userFiles = map[string]networkFile{}, map[string]bool{}
 	for _, o := range opts {
 		o(p)
 	}
@@ -97,6 +102,9 @@ type parser struct {
 	listeners           []listener
 
 	networkFiles map[string]networkFile // by path
+	userFiles    map[string]bool        // the htpasswd files that were checked
+	farms        farmIndex
+	routePaths   map[string]bool // see hasLongerRoute
 
 	// The parsed tables give line numbers to the cross-table checks. The slices are parallel to
 	// those in cfg.
@@ -170,14 +178,14 @@ func (p *parser) parse(top *section) {
 	p.addClosedTLSListeners()
 }
 
-// readConfigFile reads at most MaxSize+1 bytes, so that callers can detect an oversized file.
+// readConfigFile reads at most MaxFileSize+1 bytes, so that callers can detect an oversized file.
 func readConfigFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration file: %w", err)
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, MaxSize+1))
+	text, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
 	if err != nil {
 		return nil, fmt.Errorf("read configuration file: %w", err)
 	}

@@ -51,7 +51,7 @@ func (p *parser) warnPatternLikeValues() {
 
 // farmDifferingInCase returns a configured farm that differs from name only in case, or "".
 func (p *parser) farmDifferingInCase(name string) string {
-	if p.servesFarm(name) || p.hasFarmTable(name) {
+	if name == "" || p.servesFarm(name) || p.hasFarmTable(name) {
 		return ""
 	}
 	for _, v := range p.cfg.Serve {

@@ -151,30 +151,6 @@ func (p *parser) checkWhenEmpty() {
 	}
 }
 
-// checkDuplicateRoutes reports routes that match the same requests with equal priority.
-func (p *parser) checkDuplicateRoutes() {
-	for i, r := range p.cfg.Route {
-		for j, o := range p.cfg.Route[:i] {
-			if r.Path == "" || r.Path != o.Path || !listsOverlap(r.Host, o.Host) || !listsOverlap(r.Files, o.Files) || !listsOverlap(r.Listen, o.Listen) || r.When != o.When {
-				continue
-			}
-			p.Wrong(p.routeTables[i].LineOf("path"), "route.path %q duplicates line %d for the same "+
-				"host and files: change or remove one of the routes", r.Path,
-				p.routeTables[j].LineOf("path"))
-			break
-		}
-	}
-}
-
-// listsOverlap reports whether a and b share an element. An empty list, which means "all", overlaps
-// only another empty list.
-func listsOverlap[T comparable](a, b []T) bool {
-	if len(a) == 0 || len(b) == 0 {
-		return len(a) == len(b)
-	}
-	return slices.ContainsFunc(a, func(x T) bool { return slices.Contains(b, x) })
-}
-
 func (p *parser) warnRoute(s *section, r Route) {
 	if strings.HasPrefix(r.Path+"/", p.cfg.Status.Path) && r.Path != "" {
 		p.Odd(s.LineOf("path"),
@@ -321,15 +297,14 @@ func (p *parser) farmForTarget(route int, g *rewriteTarget) string {
 
 // mentionsFarm reports whether a setting other than route.to names the farm.
 func (p *parser) mentionsFarm(name string) bool {
-	return p.hasFarmTable(name) || p.servesFarm(name) || p.receivesHeartbeatsFor(name) ||
-		slices.ContainsFunc(p.cfg.Route, func(r Route) bool { return r.To == "" && r.Farm == name })
+	return p.hasFarmTable(name) || p.servesFarm(name) || p.receivesHeartbeatsFor(name) || p.isRouteFarm(name)
 }
 
 // ensureImplicitFarm returns the single-member farm for a server URL, creating it on first use.
 func (p *parser) ensureImplicitFarm(route int, g *rewriteTarget) string {
 	s, name := p.routeTables[route], g.implicitFarmName()
 	line := s.LineOf("to")
-	if i := slices.IndexFunc(p.cfg.Farm, func(f Farm) bool { return f.Name == name }); i >= 0 {
+	if i := p.farmPosition(name); i >= 0 {
 		if o := p.cfg.Farm[i].Member[0].URL; o.Scheme != g.scheme {
 			p.Wrong(line, "route.to is %q, but another route uses %s:// for the same port: "+
 				"use the scheme that the server expects in both", g.text, o.Scheme)
@@ -545,9 +520,8 @@ func hasPathPrefix(path, prefix string) bool {
 // warnRedirectLoop warns about a redirect to a path that the same route matches again.
 func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
-	matchesFirst := func(o Route) bool { return len(o.Path) > len(r.Path) && hasPathPrefix(to, o.Path) }
 	if strings.HasPrefix(to, "/") && r.When == "" && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
-		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !slices.ContainsFunc(p.cfg.Route, matchesFirst) {
+		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !p.hasLongerRoute(to, r.Path) {
 		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",
 			r.Redirect, r.Path)
@@ -631,9 +605,10 @@ func (p *parser) readUsers(s *section) string {
 			"use the path of an htpasswd file, created with 'htpasswd -cB %s NAME'", key, example)
 		return ""
 	}
-	if p.lenient {
+	if p.lenient || p.userFiles[file] {
 		return file
 	}
+	p.userFiles[file] = true
 	text, err := p.env.ReadFile(file)
 	if err != nil {
 		p.Wrong(line, "%s cannot be read: %v: correct the path, or give the agent's user read access",

@@ -72,10 +72,10 @@ func runConvert(c *cli.Context) error {
 		fmt.Fprintf(c.App.ErrWriter,
 			"some requests still go to this host's web server: move it to %s\n", result.Origin)
 	}
-	if len(result.TOML) > config.MaxSize {
+	if len(result.TOML) > config.MaxFileSize {
 		fmt.Fprintf(c.App.ErrWriter,
 			"the result exceeds the agent's limit of %d bytes: read the comments, then remove them\n",
-			config.MaxSize)
+			config.MaxFileSize)
 	}
 	return nil
 }

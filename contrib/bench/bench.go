@@ -228,7 +228,7 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 		}
 		subjects[r.key] = append(subjects[r.key], mine)
 		for _, p := range b.opt.against {
-			if r.twoHops || r.tls && !p.supportsTLS() {
+			if r.twoHops || r.routes > 0 || r.tls && !p.supportsTLS() {
 				continue
 			}
 			s, err := b.otherProxySubject(r, p)

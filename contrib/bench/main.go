@@ -91,7 +91,7 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 		return opt, "", err
 	}
 	var errs [3]error
-	opt.rows, errs[0] = selectByName("-rows", *rows, allRows())
+	opt.rows, errs[0] = selectByName("-rows", *rows, append(allRows(), routeRows()...))
 	opt.tests, errs[1] = selectByName("-tests", *tests, allTests())
 	opt.against, errs[2] = selectByName("-against", *against, allOtherProxies())
 	err = errors.Join(errs[:]...)

@@ -74,6 +74,8 @@ type templateData struct {
 	Root, Body string   // origin only
 	Addrs      []string // origin only
 
+	ExtraRoutes []string // backhand only
+
 	Cluster, Group, MemberAddr string // two-hop row only
 }
 

@@ -30,6 +30,12 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 			return series{r.key, t.key, backhandName}, series{oneHopRow, t.key, backhandName}
 		})
 	}
+	b.writeRatioTable(w, fmt.Sprintf("backhand / backhand with %d routes", fewestRoutes), func(r row, t test) (a, b series) {
+		if r.routes <= fewestRoutes {
+			return a, b
+		}
+		return series{r.key, t.key, backhandName}, series{fmt.Sprint(r.routeKind, fewestRoutes), t.key, backhandName}
+	})
 	b.writeCountTable(w)
 	for _, n := range b.notes {
 		fmt.Fprintf(w, "\nnote: %s\n", n)

@@ -14,8 +14,10 @@ type row struct {
 	useLargeFarm bool     // 100 members instead of 4
 	chain        []string // backhand's chain; other proxies use round robin
 	accessLog    bool
-	twoHops      bool // front, member agent, origin; backhand only
-	tls          bool // clients connect over TLS
+	twoHops      bool   // front, member agent, origin; backhand only
+	tls          bool   // clients connect over TLS
+	routes       int    // the number of routes, if it is not 1; backhand only
+	routeKind    string // "paths" or "hosts"
 }
 
 // oneHopRow is the baseline for the two-hop row.
@@ -32,6 +34,32 @@ func allRows() []row {
 		{key: "hop", description: "two hops: front, member agent, origin", chain: seedChain, twoHops: true},
 		{key: "tls", description: "4 members, `byRandom`, TLS", chain: random, tls: true},
 	}
+}
+
+// routeRows returns the rows that show how the cost grows with the number of routes. They run only
+// on request.
+func routeRows() (rows []row) {
+	for _, kind := range []string{"paths", "hosts"} {
+		for _, n := range []int{fewestRoutes, 50, 500, 5000} {
+			rows = append(rows, row{
+				key: fmt.Sprint(kind, n), description: fmt.Sprintf("4 members, %d %s", n, kind),
+				chain: []string{"byRandom"}, routes: n, routeKind: kind,
+			})
+		}
+	}
+	return rows
+}
+
+// fewestRoutes is the size of the baseline of routeRows.
+const fewestRoutes = 5
+
+// extraRoutes returns the match setting of each route besides "/", which gets the requests.
+func (r row) extraRoutes() (settings []string) {
+	format := map[string]string{"paths": `path = "/app%d"`, "hosts": `host = "site%d.example.com"`}[r.routeKind]
+	for i := 1; i < r.routes; i++ {
+		settings = append(settings, fmt.Sprintf(format, i))
+	}
+	return settings
 }
 
 func (r row) name() string { return r.key }

@@ -35,6 +35,7 @@ type Findings struct {
 	// Variables lists the variables expanded so far. Findings never show their values.
 	Variables     Variables
 	lookupEnv     func(string) (string, bool)
+	variableIndex variableIndex
 	expandedBytes int // total size of the expanded values
 }
 
@@ -63,14 +64,16 @@ func (f *Findings) Odd(line int, format string, args ...any) {
 	f.warnings = append(f.warnings, f.At(line, format, args))
 }
 
+var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
+
 // At builds a diagnostic without recording it.
 func (f *Findings) At(line int, format string, args []any) Finding {
 	text := fmt.Sprintf(format, args...)
 	if len(f.Variables) > 0 {
-		text = f.Variables.redactorForLine(line)(text)
+		text = f.variablesFor(line, text).redactorForLine(line)(text)
 	}
 	// User input may contain line breaks, but a diagnostic is a single line.
-	text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
+	text = lineBreaks.Replace(text)
 	return Finding{File: f.file, Line: min(max(line, 1), f.lastLine), Message: text}
 }
 

@@ -2,6 +2,7 @@ package document
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/BurntSushi/toml"
@@ -50,47 +51,35 @@ func (b *block) stringLine(last int) int {
 }
 
 // elementLines returns the line on which each of the n elements of a list ends. The list begins on
-// line at, which is also used for elements beyond maxLineSearch. The library has no positions for
-// elements, so elementLines closes the list after each line in turn and counts the elements.
+// line at. The library has no positions for elements, so elementLines counts the list's commas.
 func (b *block) elementLines(at, n int) []int {
 	out := make([]int, 0, n)
-	lines := b.lines[at-b.firstLine:]
-	for i := 1; i <= min(len(lines), maxLineSearch) && len(out) < n; i++ {
-		root := map[string]any{}
-		text := strings.Join(lines[:i], "\n") + "\n"
-		if _, err := toml.Decode(text+"]", &root); err != nil {
-			if _, err = toml.Decode(text, &root); err != nil {
-				continue
-			}
+	depth, last := 0, 0 // last is the line on which the current element ends so far, or 0
+	for line, piece := range tokenize(strings.Join(b.lines[at-b.firstLine:], "\n")) {
+		if strings.TrimSpace(piece) == "" || depth == 0 && piece != "[" {
+			continue
 		}
-		for have := len(soleList(root)); len(out) < min(have, n); {
-			out = append(out, at+i-1)
+		if depth == 1 && (piece == "," || piece == "]") {
+			if last > 0 {
+				out, last = append(out, last), 0
+			}
+			if piece == "]" {
+				break
+			}
+			continue
+		}
+		if depth > 0 {
+			last = at + line - 1 + strings.Count(piece, "\n")
+		}
+		switch piece {
+		case "[", "{":
+			depth++
+		case "]", "}":
+			depth--
 		}
 	}
-	for len(out) < n {
-		out = append(out, at)
+	if len(out) != n { // an earlier list begins on the same line
+		return slices.Repeat([]int{at}, n)
 	}
 	return out
-}
-
-// soleList returns the list in a document that has a single, possibly dotted, key.
-func soleList(v any) []any {
-	for {
-		m, isTable := v.(map[string]any)
-		if !isTable {
-			break
-		}
-		if len(m) != 1 {
-			return nil
-		}
-		for _, v = range m {
-		}
-	}
-	switch list := v.(type) {
-	case []any:
-		return list
-	case []map[string]any:
-		return make([]any, len(list))
-	}
-	return nil
 }

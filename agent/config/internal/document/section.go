@@ -57,7 +57,10 @@ func (s *Section) Get(key string) *Value {
 // SetDefault marks key as known and records its default, which tests compare with the manual.
 func (s *Section) SetDefault(key string, def any) {
 	s.Get(key)
-	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil && !reflect.ValueOf(def).IsZero() {
+	if s.Asked[s.FullKey(key)] != "" || def == nil || reflect.ValueOf(def).IsZero() {
+		return
+	}
+	if text, err := toml.Marshal(map[string]any{"v": def}); err == nil {
 		s.Asked[s.FullKey(key)] = strings.TrimSpace(strings.TrimPrefix(string(text), "v ="))
 	}
 }

@@ -150,6 +150,7 @@ func limitBoundaries(next []boundary) []boundary { return next[:min(len(next), m
 // newBlock returns nil if text does not parse.
 func newBlock(text string, first int, header bool) *block {
 	b := &block{hasHeader: header, firstLine: first, root: map[string]toml.Primitive{}}
+	text = strings.Clone(text) // or a value that outlives the configuration would retain the file
 	var err error
 	if b.md, err = toml.Decode(text, &b.root); err != nil || header && len(b.md.Keys()) == 0 {
 		return nil

@@ -64,6 +64,7 @@ func (s *Section) expandVariables(key string, v *Value) {
 	for i := first; i < len(s.Variables); i++ {
 		u := &s.Variables[i]
 		u.Key, u.original, u.expanded, u.line = s.FullKey(key), trimInvisible(original), trimInvisible(text), v.line()
+		s.variableIndex.add(*u)
 		if InQuotes(u.value) { // docker's --env-file keeps quotes
 			s.Odd(u.line, "%s: the value of %s includes its surrounding quotes: set it without them",
 				u.Key, u.Name)
@@ -136,6 +137,38 @@ func (v *Value) coerced() any {
 // Values shorter than shortValueLen occur too often by chance, so they are redacted only within
 // their own string or in messages about their line. From longValueLen on, even inside a word.
 const shortValueLen, longValueLen = 4, 8
+
+// variableIndex groups the uses of variables, of which a large file may have thousands.
+type variableIndex struct {
+	byLine map[int]Variables
+	byName map[string]Variable // one use of each variable
+	count  int
+	short  Variables // the uses whose whole string is redacted
+}
+
+func (ix *variableIndex) add(v Variable) {
+	if ix.byLine == nil {
+		ix.byLine, ix.byName = map[int]Variables{}, map[string]Variable{}
+	}
+	ix.byLine[v.line], ix.byName[v.Name] = append(ix.byLine[v.line], v), v
+	if ix.count++; len(v.value) < shortValueLen {
+		ix.short = append(ix.short, v)
+	}
+}
+
+// variablesFor returns the uses of variables that can affect a message about a line.
+func (f *Findings) variablesFor(line int, text string) (found Variables) {
+	ix := &f.variableIndex
+	for _, name := range slices.Sorted(maps.Keys(ix.byName)) {
+		found = append(found, ix.byName[name])
+	}
+	for i := range ix.short {
+		if strings.Contains(text, ix.short[i].expanded) {
+			found = append(found, ix.short[i])
+		}
+	}
+	return slices.Concat(found, ix.byLine[line], f.Variables[ix.count:]) // the rest is being expanded
+}
 
 // Redactor returns a function that replaces variable values in a text with ${NAME}, including their
 // quoted, URL-escaped and lowercase forms.

@@ -55,7 +55,9 @@ type apacheConverter struct {
 	*converter
 	server           scope
 	sections         []apacheSection
-	combinationsLeft int // remaining budget; see maxCombinations
+	sectionsAt       map[string][]int        // positions in sections, by path
+	redirectsAt      map[string][]*directive // by path
+	combinationsLeft int                     // remaining budget; see maxCombinations
 }
 
 func convertApache(c *converter, top *directive) {

@@ -119,12 +119,17 @@ func parseRedirect(d *directive) (status, old, url string) {
 // applyRedirect applies the first Redirect that matches r, and reports whether there is one. A
 // virtual host's directives take precedence over the main server's.
 func (a *apacheConverter) applyRedirect(r *rule) bool {
+	var matching []*directive
+	for _, prefix := range coveringPrefixes(r.path) {
+		matching = append(matching, a.redirectsAt[prefix]...)
+	}
+	slices.SortFunc(matching, func(d, e *directive) int { return d.order - e.order })
 	for _, in := range slices.Backward(a.server) {
-		for _, d := range in.findAll(redirectDirectives) {
-			status, old, url := parseRedirect(d)
-			if !strings.HasPrefix(old, "/") || !coversPath(old, r.path) {
+		for _, d := range matching {
+			if d.parent != in {
 				continue
 			}
+			status, old, url := parseRedirect(d)
 			r.earlyResponder = d
 			if rest := strings.TrimPrefix(r.path, old); url == "" {
 				r.set("answer", status, d)

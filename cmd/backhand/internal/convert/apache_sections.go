@@ -31,12 +31,15 @@ const maxCombinations = 200
 func (a *apacheConverter) pathRules() (rules []*rule) {
 	a.readSections()
 	points := []string{"/"}
-	for _, s := range a.sections {
-		points = append(points, s.path)
+	a.sectionsAt, a.redirectsAt = map[string][]int{}, map[string][]*directive{}
+	for i, s := range a.sections {
+		points, a.sectionsAt[s.path] = append(points, s.path), append(a.sectionsAt[s.path], i)
 	}
 	for _, d := range a.server.findAll("proxypass " + redirectDirectives) {
 		if _, old, _ := parseRedirect(d); strings.HasPrefix(old, "/") {
-			points = append(points, old)
+			if points = append(points, old); d.name != "proxypass" {
+				a.redirectsAt[old] = append(a.redirectsAt[old], d)
+			}
 			d.setDefaultNote(NotNeeded, "an earlier rule matches all its requests")
 		}
 	}
@@ -44,8 +47,8 @@ func (a *apacheConverter) pathRules() (rules []*rule) {
 	slices.SortFunc(points, func(p, q string) int { return cmp.Or(len(q)-len(p), strings.Compare(p, q)) })
 	for _, p := range slices.Compact(points) {
 		t := a.proxyTargetFor(p)
-		sections := slices.DeleteFunc(slices.Clone(a.sections), func(s apacheSection) bool {
-			return !coversPath(s.path, p) || t.farm != nil && s.mergeRank != rankLocation
+		sections := slices.DeleteFunc(a.sectionsCovering(p), func(s apacheSection) bool {
+			return t.farm != nil && s.mergeRank != rankLocation
 		})
 		if t.farm != nil {
 			sections = append(a.proxySections(t), sections...)
@@ -54,6 +57,29 @@ func (a *apacheConverter) pathRules() (rules []*rule) {
 		rules = append(rules, a.combineSections(match{path: p}, t, sections, len(sections))...)
 	}
 	return rules
+}
+
+// coveringPrefixes returns the paths that cover path; see coversPath.
+func coveringPrefixes(path string) (all []string) {
+	for n := 1; n <= len(path); n++ {
+		if coversPath(path[:n], path) {
+			all = append(all, path[:n])
+		}
+	}
+	return all
+}
+
+// sectionsCovering returns the sections whose path covers path, in their merge order.
+func (a *apacheConverter) sectionsCovering(path string) (found []apacheSection) {
+	var positions []int
+	for _, prefix := range coveringPrefixes(path) {
+		positions = append(positions, a.sectionsAt[prefix]...)
+	}
+	slices.Sort(positions)
+	for _, i := range positions {
+		found = append(found, a.sections[i])
+	}
+	return found
 }
 
 // markUnusedProxySections marks the <Proxy> sections that match no converted ProxyPass, so that
@@ -259,13 +285,17 @@ func (a *apacheConverter) proxyTargetFor(p string) (t proxyTarget) {
 	if server.findEffective("proxypassinherit").matches("*/off") {
 		server = server[len(server)-1:]
 	}
-	for _, d := range slices.Backward(server.findAll("proxypass")) { // the first match wins
-		if strings.HasPrefix(d.arg(0), "/") && coversPath(d.arg(0), p) {
-			t = proxyTarget{proxyPass: d, prefix: d.arg(0), url: d.arg(1)}
+	for _, in := range slices.Backward(server) { // the first match wins
+		var first *directive
+		for _, prefix := range coveringPrefixes(p) {
+			if all := (scope{in}).findNamed("proxypass", prefix); all != nil && (first == nil || all[0].order < first.order) {
+				first = all[0]
+				t = proxyTarget{proxyPass: first, prefix: prefix, url: first.arg(1)}
+			}
 		}
 	}
-	for _, s := range a.sections {
-		if pass := s.findAll("proxypass"); pass != nil && s.mergeRank == rankLocation && s.condition == "" && coversPath(s.path, p) {
+	for _, s := range a.sectionsCovering(p) {
+		if pass := s.findAll("proxypass"); pass != nil && s.mergeRank == rankLocation && s.condition == "" {
 			pass[0].setDefaultNote(NotNeeded, reasonOverridden)
 			t = proxyTarget{proxyPass: pass[0], prefix: s.path, url: pass[0].arg(0)}
 		}

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -119,10 +120,12 @@ type converter struct {
 	apacheModules     []string          // from LoadModule
 	apacheDefines     map[string]string // from Define
 	tables            []*table
+	firstTables       map[string]*table // by header
+	farmNames         map[string]bool
 	sites             []*site
 	farms             map[string]*farm
 	listeners         map[netip.AddrPort]*table
-	routeBytes        int // minimum size of the routes so far; limited to config.MaxSize
+	routeBytes        int // minimum size of the routes so far; limited to config.MaxFileSize
 }
 
 // Convert converts text, the contents of file, and the files that it includes. Unsupported
@@ -133,6 +136,7 @@ func Convert(file string, text []byte, opt Options) (*Result, error) {
 
 func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	c.farms, c.listeners = map[string]*farm{}, map[netip.AddrPort]*table{}
+	c.firstTables, c.farmNames = map[string]*table{}, map[string]bool{}
 	if c.baseDir, err = filepath.Abs(filepath.Dir(file)); err != nil {
 		return nil, err
 	}
@@ -140,10 +144,8 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	if top.children, err = c.parseWithIncludes(filepath.Base(file), text, nil); err != nil {
 		return nil, err
 	}
-	for port := 8080; c.Origin == ""; port++ {
-		if !top.containsFunc(func(d *directive) bool { return usesPort(d, port) }) {
-			c.Origin = fmt.Sprint("http://127.0.0.1:", port)
-		}
+	if c.Origin == "" {
+		c.Origin = fmt.Sprint("http://127.0.0.1:", firstUnusedPort(top, 8080))
 	}
 	top.linkChildren(new(int))
 	c.dialect = dialects[c.Format]
@@ -170,9 +172,13 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 // finalizeRoutes closes the scopes of unconverted access rules and generates the routes. It repeats
 // until the result is valid, because dropping an invalid setting can close another scope.
 func (c *converter) finalizeRoutes(top *directive) error {
-	for _, r := range c.allRules() {
-		for _, block := range r.scope {
-			block.hasRules = true
+	for _, s := range c.sites {
+		for _, r := range s.rules {
+			for _, block := range r.scope {
+				if n := len(block.sites); n == 0 || block.sites[n-1] != s {
+					block.sites = append(block.sites, s)
+				}
+			}
 		}
 	}
 	c.failClosedScopes(top)
@@ -188,12 +194,29 @@ func (c *converter) finalizeRoutes(top *directive) error {
 	return errors.New("too many converted settings are invalid: convert fewer sites at once")
 }
 
-// usesPort reports whether d listens on port, or refers to it on the loopback address.
-func usesPort(d *directive, port int) bool {
-	if d.name == "listen" || d.name == "bind" {
-		return strings.Contains(d.text, fmt.Sprint(port))
+var (
+	anyNumber    = regexp.MustCompile(`(\d+)`)
+	loopbackPort = regexp.MustCompile(`(?:127\.0\.0\.1|localhost):(\d+)`)
+)
+
+// firstUnusedPort returns the first port, starting at port, that no directive listens on or refers
+// to on the loopback address.
+func firstUnusedPort(top *directive, port int) int {
+	used := map[string]bool{}
+	top.containsFunc(func(d *directive) bool {
+		pattern := loopbackPort
+		if d.name == "listen" || d.name == "bind" {
+			pattern = anyNumber
+		}
+		for _, m := range pattern.FindAllStringSubmatch(d.text, -1) {
+			used[m[1]] = true
+		}
+		return false
+	})
+	for used[fmt.Sprint(port)] {
+		port++
 	}
-	return strings.Contains(d.text, fmt.Sprint("127.0.0.1:", port)) || strings.Contains(d.text, fmt.Sprint("localhost:", port))
+	return port
 }
 
 // collectRemarks adds the notes of all directives to r, with a default for unhandled directives.

@@ -10,10 +10,10 @@ import (
 )
 
 // MaxFileSize is the maximum size of a source file, in bytes.
-const MaxFileSize = 4 << 20
+const MaxFileSize = 16 << 20
 
 const (
-	maxIncludedFiles    = 2000
+	maxIncludedFiles    = 100_000
 	maxValidationRounds = 200 // passes that drop invalid settings
 	maxNestingDepth     = 32  // applies to both blocks and includes
 )
@@ -32,13 +32,17 @@ type directive struct {
 	isContainer bool           // it only groups other directives, and needs no remark
 
 	parent         *directive
-	order          int    // position in the configuration, with includes expanded
-	appliesTo      match  // a superset of the requests that the directive affects
-	hasRules       bool   // it is a block in the scope of some rule
-	converted      bool   // a rule or a table was made from it
-	mustFailClosed bool   // set by requireFailClosed
-	denyChecked    bool   // failClosedScopes has handled it or must skip it
-	closedScope    string // describes the scope that gets 403 because of this directive
+	order          int     // position in the configuration, with includes expanded
+	appliesTo      match   // a superset of the requests that the directive affects
+	sites          []*site // the sites that have a rule with this block in its scope
+	converted      bool    // a rule or a table was made from it
+	mustFailClosed bool    // set by requireFailClosed
+	denyChecked    bool    // failClosedScopes has handled it or must skip it
+	closedScope    string  // describes the scope that gets 403 because of this directive
+
+	// A block with thousands of children is searched once for each of them, so results are cached.
+	found map[string][]*directive    // see findAll
+	named map[[2]string][]*directive // see findNamed
 }
 
 // linkChildren sets the parent and the order of all directives inside d.
@@ -113,8 +117,13 @@ func (d *directive) matches(patterns string) bool {
 		if strings.Contains(p, "/") {
 			name += "/" + strings.ToLower(d.arg(0))
 		}
-		if ok, _ := path.Match(p, name); ok {
+		if p == name {
 			return true
+		}
+		if strings.ContainsAny(p, "*?[") {
+			if ok, _ := path.Match(p, name); ok {
+				return true
+			}
 		}
 	}
 	return false
@@ -122,12 +131,39 @@ func (d *directive) matches(patterns string) bool {
 
 // findAll returns the direct children of d that match one of the patterns.
 func (d *directive) findAll(patterns string) (out []*directive) {
-	if d != nil {
-		for _, e := range d.children {
-			if e.matches(patterns) {
-				out = append(out, e)
+	if d == nil {
+		return nil
+	}
+	if out, known := d.found[patterns]; known {
+		return slices.Clone(out)
+	}
+	for _, e := range d.children {
+		if e.matches(patterns) {
+			out = append(out, e)
+		}
+	}
+	if len(d.children) > maxUncachedChildren {
+		if d.found == nil {
+			d.found = map[string][]*directive{}
+		}
+		d.found[patterns] = slices.Clone(out)
+	}
+	return out
+}
+
+const maxUncachedChildren = 32
+
+// findNamed returns the directives in s that have exactly this name and first argument.
+func (s scope) findNamed(name, arg string) (out []*directive) {
+	for _, d := range s {
+		if d.named == nil {
+			d.named = map[[2]string][]*directive{}
+			for _, e := range d.children {
+				key := [2]string{e.name, e.arg(0)}
+				d.named[key] = append(d.named[key], e)
 			}
 		}
+		out = append(out, d.named[[2]string{name, arg}]...)
 	}
 	return out
 }

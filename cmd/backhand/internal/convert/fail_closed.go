@@ -87,8 +87,11 @@ func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 			return false
 		}
 	}
-	local := false
-	for _, s := range c.sites {
+	local, sites := false, block.sites
+	if block.parent == nil {
+		sites = c.sites
+	}
+	for _, s := range sites {
 		var rules []*rule
 		for _, r := range s.rules {
 			switch {
@@ -124,7 +127,7 @@ func (c *converter) failClosedScope(d *directive, risk denyRisk) (found bool) {
 // all requests in that block to which d applies.
 func (c *converter) enclosingScope(d *directive) (block *directive, only match) {
 	only = matchAll
-	for block = d; block.parent != nil && (block == d || !block.hasRules); block = block.parent {
+	for block = d; block.parent != nil && (block == d || block.sites == nil); block = block.parent {
 		only = only.and(block.appliesTo.condition)
 		only.requiredPrefix = cmp.Or(only.requiredPrefix, block.appliesTo.requiredPrefix)
 	}
@@ -179,9 +182,9 @@ func (r *rule) markFailedClosed(d *directive) {
 }
 
 func (t *table) markConverted() {
-	from := t.sources
+	from := slices.Clone(t.sources)
 	for _, e := range t.entries {
-		from = slices.Concat(from, e.sources)
+		from = append(from, e.sources...)
 	}
 	for _, d := range from {
 		if d != nil {
@@ -190,8 +193,10 @@ func (t *table) markConverted() {
 	}
 }
 
-func (c *converter) allRules() (all []*rule) {
-	for _, s := range c.sites {
+func (c *converter) allRules() []*rule { return rulesOf(c.sites) }
+
+func rulesOf(sites []*site) (all []*rule) {
+	for _, s := range sites {
 		all = append(all, s.rules...)
 	}
 	return all
@@ -204,7 +209,7 @@ func (c *converter) webServerNote(d *directive, reason string) conversionNote {
 	filter := d.matches(c.dialect.filterDirectives) && !d.isInside("<directory* <files* location/@*")
 	errorPage := d.matches("error_page errordocument")
 	local := false
-	for _, r := range c.allRules() {
+	for _, r := range rulesOf(block.sites) {
 		if !slices.Contains(r.scope, block) {
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/url"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -29,12 +28,12 @@ func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm,
 	}
 	base := fmt.Sprintf("%.26s", cmp.Or(strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(name), "-"), "-"), "farm"))
 	name = base
-	for i := 2; slices.ContainsFunc(c.tables, func(t *table) bool { return t.get("name") == tomlString(name) }) || name == "web" && c.findTable("[gossip]") != nil; i++ {
+	for i := 2; c.farmNames[name] || name == "web" && c.findTable("[gossip]") != nil; i++ {
 		name = fmt.Sprint(base, "-", i)
 	}
 	f := &farm{table: c.addTable("[[farm]]", from...), name: name}
 	f.set("name", tomlString(name))
-	c.farms[key] = f
+	c.farms[key], c.farmNames[name] = f, true
 	return f, true
 }
 

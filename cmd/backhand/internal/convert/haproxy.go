@@ -100,12 +100,17 @@ func convertHAProxy(c *converter, top *directive) {
 			used[d] = true
 		}
 	}
+	named, anyNamed := map[string]bool{}, false
+	top.containsFunc(func(e *directive) bool {
+		if e.matches("*_backend") {
+			named[e.arg(0)], anyNamed = true, anyNamed || strings.Contains(e.arg(0), "%")
+		}
+		return false
+	})
 	for _, d := range top.findAll("defaults backend") {
 		if !used[d] && d.defaultNote == (conversionNote{}) {
 			d.setDefaultNote(NotNeeded, "no frontend uses this section")
-			if top.containsFunc(func(e *directive) bool {
-				return e.matches("*_backend") && (e.arg(0) == d.arg(0) || strings.Contains(e.arg(0), "%"))
-			}) {
+			if anyNamed || named[d.arg(0)] {
 				d.setDefaultNote(NotConverted, "only a rule that is not converted uses this section")
 			}
 		}

@@ -261,10 +261,8 @@ func testsChangedHeader(s scope, d *directive, when string) bool {
 // namedACLCondition returns the OR of the acl lines with that name, or "" if one is unsupported.
 func namedACLCondition(s scope, name string) (when string, from []*directive) {
 	var alternatives []string
-	for _, d := range s.findAll("acl") {
-		if d.arg(0) == name {
-			alternatives, from = append(alternatives, aclCondition(d.argsFrom(1))), append(from, d)
-		}
+	for _, d := range s.findNamed("acl", name) {
+		alternatives, from = append(alternatives, aclCondition(d.argsFrom(1))), append(from, d)
 	}
 	switch method, is := strings.CutPrefix(name, "METH_"); {
 	case slices.Contains(alternatives, ""):

@@ -188,16 +188,15 @@ func (n nginxConverter) convertGlobals(s scope) {
 
 // upstreamFarm returns the farm for an upstream or a single server. base is the members' URL path.
 func (n nginxConverter) upstreamFarm(scheme, host, base string, pass *directive) *farm {
-	all := n.httpBlock.findAll("upstream")
-	i := slices.IndexFunc(all, func(d *directive) bool { return d.arg(0) == host })
-	if i < 0 {
+	all := scope{n.httpBlock}.findNamed("upstream", host)
+	if all == nil {
 		return n.singleServerFarm(scheme+"://"+host+base, pass)
 	}
-	f, isNew := n.converter.getOrAddFarm(scheme+" "+host+base, host+base, all[i])
+	f, isNew := n.converter.getOrAddFarm(scheme+" "+host+base, host+base, all[0])
 	if !isNew {
 		return f
 	}
-	for _, d := range all[i].children {
+	for _, d := range all[0].children {
 		switch d.name {
 		case "server":
 			n.convertUpstreamServer(f, scheme, base, d)

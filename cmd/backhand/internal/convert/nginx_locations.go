@@ -23,13 +23,13 @@ func parseLocation(d *directive) (kind, path string) {
 func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentative []*rule) {
 	var exact, nested, firm, patterns []*rule
 	all := s[len(s)-1].findAll("location")
-	length := func(d *directive) int {
+	lengths, paths := map[*directive]int{}, map[string]bool{} // without regexp locations
+	for _, d := range all {
 		if kind, path := parseLocation(d); !strings.HasPrefix(kind, "~") {
-			return len(path)
+			lengths[d], paths[path] = 1+len(path), true
 		}
-		return -1
 	}
-	slices.SortStableFunc(all, func(a, b *directive) int { return length(b) - length(a) })
+	slices.SortStableFunc(all, func(a, b *directive) int { return lengths[b] - lengths[a] })
 	var longer, loose []string // all prefixes so far, and those that regexp locations override
 	spared := ""               // excludes the ^~ prefixes that are not in firm
 	for _, d := range all {
@@ -45,7 +45,7 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 			if when, ok := pathRegexpCondition(path, kind == "~*"); ok {
 				m := outer.and(and(when, spared))
 				first, rest := n.nestedLocationRules(in, m)
-				patterns = slices.Concat(patterns, first, rest, n.locationRules(in, m, ""))
+				patterns = append(patterns, slices.Concat(first, rest, n.locationRules(in, m, ""))...)
 			} else if d.appliesTo = matchRegexpSuperset(path, kind == "~*"); s.findAll(nginxAccessDirectives) != nil {
 				// It inherits access rules that other locations may override.
 				d.requireFailClosed(reasonNeedsPCRE)
@@ -59,7 +59,11 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 				r.match = r.and(excludeLongerPrefixes(longer, path))
 			}
 			nested, rest = append(nested, first...), append(rest, n.locationRules(in, matchPrefix(path), path)...)
-			switch except := excludeLongerPrefixes(loose, path); {
+			except := ""
+			if kind != "" {
+				except = excludeLongerPrefixes(loose, path)
+			}
+			switch {
 			case kind == "":
 				loose, tentative = append(loose, path), append(tentative, rest...)
 			case except == "" && len(s) == 2:
@@ -70,7 +74,7 @@ func (n nginxConverter) nestedLocationRules(s scope, outer match) (final, tentat
 			}
 			longer = append(longer, path)
 		}
-		exact = append(exact, trailingSlashRedirect(in, outer, all)...)
+		exact = append(exact, trailingSlashRedirect(in, outer, paths)...)
 	}
 	return slices.Concat(exact, nested, firm, patterns), tentative
 }
@@ -87,15 +91,11 @@ func excludeLongerPrefixes(prefixes []string, parent string) (when string) {
 
 // trailingSlashRedirect returns nginx's implicit redirect from /app to a proxied location /app/,
 // unless a sibling location is named /app.
-func trailingSlashRedirect(s scope, outer match, siblings []*directive) []*rule {
+func trailingSlashRedirect(s scope, outer match, siblings map[string]bool) []*rule {
 	d := s[len(s)-1]
 	_, path := parseLocation(d)
 	bare, ok := strings.CutSuffix(path, "/")
-	taken := slices.ContainsFunc(siblings, func(o *directive) bool {
-		kind, name := parseLocation(o)
-		return name == bare && !strings.HasPrefix(kind, "~")
-	})
-	if !ok || taken || d.findAll("*_pass") == nil || !strings.HasPrefix(bare, outer.prefix()) {
+	if !ok || siblings[bare] || d.findAll("*_pass") == nil || !strings.HasPrefix(bare, outer.prefix()) {
 		return nil
 	}
 	r := newRule(matchExact(bare), d)

@@ -141,7 +141,7 @@ func isWithinPath(path, dir string) bool {
 
 // coversPath is like isWithinPath, but "/a/" does not cover "/a".
 func coversPath(dir, path string) bool {
-	return isWithinPath(path, dir) && strings.HasPrefix(path, dir)
+	return strings.HasPrefix(path, dir) && isWithinPath(path, dir)
 }
 
 func (r *rule) returnsErrorStatus() bool { return r.get("answer") >= "400" }
@@ -168,13 +168,9 @@ func (r *rule) outranks(earlier *rule) bool {
 // that excludes the earlier rules that it would outrank. Unreachable rules are dropped.
 func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 	var earlier []*rule
+	index := newRuleIndex()
 	for _, r := range rules {
-		taken := func(m match) bool {
-			return slices.ContainsFunc(earlier, func(e *rule) bool {
-				return coversPath(e.path, m.path) && (e.condition == "" || e.condition == m.condition)
-			})
-		}
-		if taken(r.match) {
+		if index.covers(r.match) {
 			continue
 		}
 		route := *r
@@ -182,18 +178,17 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 			route.entries = r.entries[:1]
 		}
 		bare := strings.TrimSuffix(r.path, "/")
-		if bare != r.path && bare != "" && !r.exact && !taken(matchExact(bare)) {
+		if bare != r.path && bare != "" && !r.exact && !index.covers(matchExact(bare)) {
 			route.match = route.and("path != " + strconv.Quote(bare))
 		}
-		excluded := make([]bool, len(earlier))
+		rivals, excluded := index.outrankedBy(&route, r.prefix()), map[int]bool{}
 		for range 2 { // the first exclusion can raise the route's rank
-			for i, e := range earlier {
+			for _, i := range rivals {
+				e := earlier[i]
 				if excluded[i] || !e.overlaps(r.match) || !route.outranks(routes[i]) {
 					continue
 				}
-				if route.returnsErrorStatus() && slices.ContainsFunc(earlier[:i], func(o *rule) bool {
-					return o.path == e.path && o.condition == r.condition && o.get("answer") == r.get("answer")
-				}) {
+				if route.returnsErrorStatus() && index.hasResponseBefore(i, e.path, r) {
 					continue // the same deny rule already precedes e
 				}
 				pathCondition := ""
@@ -204,10 +199,11 @@ func (c *converter) rulesToRoutes(rules []*rule) (routes []*rule, _ error) {
 				route.condition, excluded[i] = and(route.condition, not(and(pathCondition, e.condition))), true
 			}
 		}
-		if c.routeBytes += len(route.condition) + len("[[route]]\npath = \"/\""); c.routeBytes > config.MaxSize {
+		if c.routeBytes += len(route.condition) + len("[[route]]\npath = \"/\""); c.routeBytes > config.MaxFileSize {
 			return nil, errors.New(
 				"too many routes for one configuration file: convert fewer sites at once")
 		}
+		index.add(len(earlier), r, &route)
 		earlier, routes = append(earlier, r), append(routes, &route)
 	}
 	return routes, nil

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -30,16 +31,11 @@ var tableOrder = []string{"[node]", "[gossip]", "[[serve]]", "[[listen]]", "[[fa
 
 func (c *converter) addTable(header string, from ...*directive) *table {
 	t := &table{header: header, sources: from}
-	c.tables = append(c.tables, t)
+	c.tables, c.firstTables[header] = append(c.tables, t), cmp.Or(c.firstTables[header], t)
 	return t
 }
 
-func (c *converter) findTable(header string) *table {
-	if i := slices.IndexFunc(c.tables, func(t *table) bool { return t.header == header }); i >= 0 {
-		return c.tables[i]
-	}
-	return nil
-}
+func (c *converter) findTable(header string) *table { return c.firstTables[header] }
 
 func (c *converter) getOrAddTable(header string) *table {
 	if t := c.findTable(header); t != nil {
@@ -74,10 +70,11 @@ func (t *table) addToList(key, value string, from ...*directive) {
 func (t *table) addEntry(e *tableEntry) {
 	for _, old := range t.entries {
 		if old.key == e.key && old.value == e.value {
-			old.sources = slices.Concat(old.sources, e.sources)
+			old.sources = append(old.sources, e.sources...)
 			return
 		}
 	}
+	e.sources = slices.Clip(e.sources)
 	t.entries = append(t.entries, e)
 }
 
@@ -94,8 +91,12 @@ func (c *converter) outputLines() []outputLine {
 	out := []outputLine{{text: `cluster = "web"`}}
 	for _, t := range c.tables {
 		out = append(out, outputLine{}, outputLine{t.header, t.sources, t, nil})
+		byKey := map[string][]*tableEntry{}
 		for _, e := range t.entries {
-			switch same := slices.DeleteFunc(slices.Clone(t.entries), func(o *tableEntry) bool { return o.key != e.key }); {
+			byKey[e.key] = append(byKey[e.key], e)
+		}
+		for _, e := range t.entries {
+			switch same := byKey[e.key]; {
 			case same[0] != e:
 			case !e.isListElement:
 				out = append(out, outputLine{e.key + " = " + e.value, e.sources, t, e})
@@ -128,14 +129,16 @@ func (c *converter) renderTOML(file string, r *Result) string {
 	quoted := map[*directive]bool{}
 	for _, l := range c.outputLines() {
 		var comments, references []string
-		for i, d := range l.sources {
+		cited := map[*directive]bool{}
+		for _, d := range l.sources {
 			switch {
-			case d == nil || d.line == 0 || slices.Contains(l.sources[:i], d):
+			case d == nil || d.line == 0 || cited[d]:
 			case quoted[d]:
 				references = append(references, fmt.Sprintf("%s:%d", d.file, d.line))
 			default:
 				comments, quoted[d] = append(comments, fmt.Sprintf("%s:%d: %s", d.file, d.line, d.text)), true
 			}
+			cited[d] = true
 		}
 		if references != nil {
 			comments = append(comments, strings.Join(references, ", "))
@@ -157,13 +160,15 @@ func (c *converter) renderTOML(file string, r *Result) string {
 	return b.String()
 }
 
+var whitespaceToSpace, tomlEscaper = strings.NewReplacer("\n", " ", "\t", " "), strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
 // tomlString quotes s for TOML, and escapes ${ to prevent environment variable expansion.
 func tomlString(s string) string {
-	s = strings.ReplaceAll(node.Printable(strings.NewReplacer("\n", " ", "\t", " ").Replace(s)), "${", "$${")
+	s = strings.ReplaceAll(node.Printable(whitespaceToSpace.Replace(s)), "${", "$${")
 	if strings.ContainsAny(s, `"\`) && !strings.Contains(s, "'") {
 		return "'" + s + "'"
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
+	return `"` + tomlEscaper.Replace(s) + `"`
 }
 
 func formatList[T any](all []T, text func(T) string) string {

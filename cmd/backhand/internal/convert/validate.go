@@ -38,8 +38,9 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 		return false, err
 	}
 	// Handle one error per table, settings before the table itself: other errors may follow from
-	// it. Later routes repeat earlier conditions, so only the first invalid match is removed.
-	fixed, widened := map[*table]bool{}, false
+	// it. Later routes repeat earlier conditions, so only the first invalid match of a site is
+	// removed.
+	fixed, widenedSites, widened := map[*table]bool{}, map[string]bool{}, map[*rule]bool{}
 	for _, whole := range []bool{false, true} {
 		for _, m := range *configErrs {
 			l := lines[min(max(m.Line, 1), len(lines))-1]
@@ -49,9 +50,11 @@ func (c *converter) dropInvalidSettings() (changed bool, _ error) {
 			fixed[l.table] = true
 			if r := l.table.sourceRule; r == nil || !whole && l.entry.key != "path" && l.entry.key != "when" {
 				c.dropLine(l, m.Message)
-			} else if !widened {
-				r.widenAndFailClosed(l.entry, m.Message)
-				widened = true
+			} else if site := l.table.get("listen") + l.table.get("host"); !widenedSites[site] {
+				if !widened[r] {
+					r.widenAndFailClosed(l.entry, m.Message)
+				}
+				widenedSites[site], widened[r] = true, true
 			}
 		}
 	}
@@ -76,6 +79,7 @@ func (c *converter) dropLine(l outputLine, reason string) {
 	}
 	if l.entry == nil {
 		c.tables = slices.DeleteFunc(c.tables, func(o *table) bool { return o == t })
+		delete(c.firstTables, t.header)
 	}
 	t.entries = slices.DeleteFunc(t.entries, func(e *tableEntry) bool { return e == l.entry })
 	for _, d := range from {

@@ -93,14 +93,39 @@ func (s *site) hostPatternRules() (rules []*rule) {
 	return rules
 }
 
-// claimsHost reports whether the site gets the requests for a host that a later site also names.
-// Apache uses the first site that matches; nginx prefers an exact name to a pattern.
-func (c *converter) claimsHost(s *site, host string) bool {
-	return slices.Contains(s.hosts, host) || c.Format == "apache" &&
-		((&site{hosts: []string{host}}).matchesWildcardOf(s) || slices.ContainsFunc(s.hostPatterns, func(p hostPattern) bool {
-			ok, _ := regexp.MatchString(p.expr, host)
-			return ok && p.expr != ""
-		}))
+// claimedHosts are the hosts that some sites get even if a later site also names them. Apache uses
+// the first site that matches; nginx prefers an exact name to a wildcard or pattern.
+type claimedHosts struct {
+	exactOnly bool
+	names     map[string]bool
+	patterns  []*regexp.Regexp
+}
+
+func (c *converter) newClaimedHosts() *claimedHosts {
+	return &claimedHosts{exactOnly: c.Format != "apache", names: map[string]bool{}}
+}
+
+func (h *claimedHosts) add(names []string, patterns []hostPattern) {
+	for _, name := range names {
+		h.names[name] = true
+	}
+	for _, p := range patterns {
+		if re, err := regexp.Compile(p.expr); err == nil && p.expr != "" {
+			h.patterns = append(h.patterns, re)
+		}
+	}
+}
+
+func (h *claimedHosts) includes(host string) bool {
+	if h.exactOnly || h.names[host] {
+		return h.names[host]
+	}
+	for i := range len(host) {
+		if host[i] == '.' && h.names["*"+host[i:]] {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.patterns, func(re *regexp.Regexp) bool { return re.MatchString(host) })
 }
 
 // parseListenAddress parses "80", "*:80", ":::80", "[::]:80", "10.0.0.1:80" and "10.0.0.1".
@@ -132,6 +157,8 @@ func (c *converter) getOrAddListener(at netip.AddrPort, d *directive) *table {
 	}
 	if !at.Addr().IsValid() {
 		text = fmt.Sprint(":", at.Port())
+	}
+	if !at.Addr().IsValid() && c.listeners[at] == nil {
 		c.tables = slices.DeleteFunc(c.tables, func(o *table) bool {
 			if o == t || o.header != t.header || !strings.HasSuffix(o.get("address"), text+`"`) {
 				return false
@@ -152,6 +179,9 @@ func (c *converter) getOrAddListener(at netip.AddrPort, d *directive) *table {
 func (c *converter) setClientCA(t *table, file string, d *directive) {
 	address := t.get("address")
 	for _, o := range c.tables {
+		if o.header != t.header {
+			continue
+		}
 		samePort := strings.HasSuffix(o.get("address"), address[strings.LastIndexByte(address, ':'):])
 		if other := o.get("client_ca"); samePort && other != "" && other != tomlString(file) {
 			d.requireFailClosed("the port already has the client CA " + other + ": give this site its own port")
@@ -198,25 +228,29 @@ func (s *site) matchesWildcardOf(other *site) bool {
 // denies must not go to another site instead.
 func (c *converter) resolveAddressBasedSites() {
 	const reason = "routes match by port and host, not by address"
-	binds := map[*site][]siteAddress{}
+	binds, claimedAt := map[*site][]siteAddress{}, map[netip.AddrPort]*claimedHosts{}
 	for _, s := range c.sites {
 		binds[s] = slices.Clone(s.addresses)
+		for _, b := range s.addresses {
+			claimedAt[b.addr] = cmp.Or(claimedAt[b.addr], c.newClaimedHosts())
+			claimedAt[b.addr].add(s.hosts, s.hostPatterns)
+		}
 	}
 	var stubs []*site
 	for _, s := range c.sites {
 		s.addresses = slices.DeleteFunc(s.addresses, func(b siteAddress) bool {
 			a, shared, sameName := b.addr.Addr(), false, s.hosts == nil
-			for _, o := range c.sites {
-				if slices.ContainsFunc(binds[o], func(other siteAddress) bool {
-					return other.addr.Port() == b.addr.Port() &&
-						!slices.ContainsFunc(binds[s], func(own siteAddress) bool { return own.addr == other.addr })
-				}) {
-					shared = true
-					sameName = sameName || slices.ContainsFunc(s.hosts, func(h string) bool { return c.claimsHost(o, h) })
+			if !a.IsValid() {
+				return b.isHostName
+			}
+			for other, claimed := range claimedAt {
+				if other.Port() == b.addr.Port() &&
+					!slices.ContainsFunc(binds[s], func(own siteAddress) bool { return own.addr == other }) {
+					shared, sameName = true, sameName || slices.ContainsFunc(s.hosts, claimed.includes)
 				}
 			}
 			hasPort := func(own siteAddress) bool { return !own.isHostName && own.addr.Port() == b.addr.Port() }
-			if !a.IsValid() || !shared || b.isHostName && slices.ContainsFunc(binds[s], hasPort) {
+			if !shared || b.isHostName && slices.ContainsFunc(binds[s], hasPort) {
 				return b.isHostName
 			}
 			inner := a.IsPrivate() || a.IsLoopback() || b.isHostName
@@ -263,7 +297,7 @@ func (c *converter) writeSites() error {
 	for _, s := range defaults {
 		byPort = byPort || slices.ContainsFunc(s.ports(), func(p uint16) bool { return defaults[p] != s })
 	}
-	earlier := map[uint16]*site{} // host names claimed by earlier sites, by port
+	earlier := map[uint16]*claimedHosts{} // by port
 	for _, s := range c.sites {
 		var groups []routeGroup
 		add := func(hosts []string, port uint16, rules []*rule) {
@@ -276,13 +310,14 @@ func (c *converter) writeSites() error {
 			groups[j].ports = append(groups[j].ports, port)
 		}
 		for _, p := range s.ports() {
-			taken := cmp.Or(earlier[p], &site{})
+			taken := cmp.Or(earlier[p], c.newClaimedHosts())
 			hosts := slices.DeleteFunc(slices.Clone(s.hosts), func(host string) bool {
 				domain := strings.TrimPrefix(host, "*.")
-				return c.claimsHost(taken, host) || slices.Contains(s.domains, domain) &&
-					(c.claimsHost(taken, domain) || c.claimsHost(taken, "*."+domain))
+				return taken.includes(host) || slices.Contains(s.domains, domain) &&
+					(taken.includes(domain) || taken.includes("*."+domain))
 			})
-			earlier[p] = &site{hosts: append(taken.hosts, hosts...), hostPatterns: append(taken.hostPatterns, s.hostPatterns...)}
+			earlier[p] = taken
+			taken.add(hosts, s.hostPatterns)
 			isDefault := defaults[p] == s
 			if len(hosts) > 0 && (!isDefault || byPattern[p] != nil || slices.ContainsFunc(c.sites, s.matchesWildcardOf)) {
 				add(hosts, p, s.rules)

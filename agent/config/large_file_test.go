@@ -1,0 +1,76 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+func repeatNumbered(n int, text string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(strings.ReplaceAll(text, "@", fmt.Sprint(i)))
+	}
+	return b.String()
+}
+
+func parseOnHost(t *testing.T, text string) (*Config, error) {
+	env, err := System()
+	if err != nil {
+		t.Fatal(err)
+	}
+	env.LookupEnv = func(string) (string, bool) { return "a-secret-value", true }
+	return Parse("f", []byte("cluster = 'c'\n"+text), env, candidacy.Builtin())
+}
+
+// Allocations stand in for time, which a test cannot measure on a busy machine.
+func TestLoadingAllocatesLinearly(t *testing.T) {
+	for name, parts := range map[string][3]string{
+		"long list": {"[[route]]\nanswer = 404\nhost = [\n", "'h@.test',\n", "]"},
+		"warnings":  {"", "[[route]]\npath = '/@/*'\nanswer = 404\nresponse_headers.A = '${V}'\n", ""},
+		"farms": {"", "[[farm]]\nname = 'f@'\nmember = [{ name = 'm@', url = 'http://10.0.0.1' }]\n" +
+			"[[route]]\nhost = 'h@.test'\nfarm = 'f@'\nallow = ['10.0.0.0/8']\n", ""},
+	} {
+		count := func(n int) float64 {
+			return testing.AllocsPerRun(1, func() {
+				if _, err := parseOnHost(t, parts[0]+repeatNumbered(n, parts[1])+parts[2]); err != nil {
+					t.Fatal(err)
+				}
+			})
+		}
+		if small, large := count(25), count(200); large > 10*small {
+			t.Errorf("%s: %v allocations for 25 and %v for 200", name, small, large)
+		}
+	}
+}
+
+func TestErrorAtEndOfLongListHasItsLine(t *testing.T) {
+	_, err := parseOnHost(t, "[[route]]\nanswer = 404\nhost = [\n"+repeatNumbered(1500, "'h@.test',\n")+"'a/b']\n#"+strings.Repeat("-", 1<<20))
+	if errs, ok := errors.AsType[*Errors](err); !ok || len(*errs) != 1 || (*errs)[0].Line != 1505 {
+		t.Errorf("got %v, want one error in line 1505", err)
+	}
+}
+
+func TestCheckAndAgentAcceptTheSamePasswordFileSize(t *testing.T) {
+	t.Parallel()
+	const user = "a:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n#"
+	for size, want := range map[int64]bool{maxReferencedFileSize: true, maxReferencedFileSize + 1: false} {
+		file := filepath.Join(t.TempDir(), "users")
+		if err := errors.Join(os.WriteFile(file, []byte(user), 0o600), os.Truncate(file, size)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := parseOnHost(t, fmt.Sprintf("[status]\nusers = %q", file))
+		snapshot := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+		findings := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snapshot }}, &proxy.Site{StatusUsers: file}).Findings()
+		if (err == nil) != want || (len(findings) == 0) != want {
+			t.Errorf("%d bytes: check reports %v, and the agent %v", size, err, findings)
+		}
+	}
+}
