@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -70,6 +71,16 @@ func subjectNames(leaf *x509.Certificate, file string) []string {
 		return []string{cmp.Or(leaf.Subject.CommonName, file)}
 	}
 	return names
+}
+
+// readCertificateFile loads a certificate that is no longer configured, or returns nil.
+func readCertificateFile(cert, key string) *tls.Certificate {
+	cfg := &config.Config{Listen: []config.Listen{{Certificates: []config.Certificate{{Cert: cert, Key: key}}}}}
+	cfg, _, err := cfg.Renewed(time.Now())
+	if err != nil {
+		return nil
+	}
+	return &cfg.Listen[0].Certificates[0].Pair
 }
 
 // certRetryPolls is the number of polls after which unusable certificate files are retried even if

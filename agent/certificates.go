@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"backhand/agent/internal/acme"
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -28,7 +28,7 @@ func (a *Agent) newCertificates() *acmeComponent {
 	const message = "certificates"
 	c := &acmeComponent{agent: a}
 	cfg := acme.Config{
-		Self: a.state.id, Log: a.log,
+		Self: a.state.id, Log: a.log, ReadFile: readCertificateFile,
 		Peers: func() ([]*node.Node, bool) {
 			if !a.channel.Enabled() {
 				return nil, false
@@ -75,9 +75,16 @@ func (c *acmeComponent) hasSilentPeer() bool {
 
 func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error) {
 	x := cfg.ACME
+	var files []acme.File
+	for _, l := range cfg.Listen {
+		for _, f := range l.Certificates {
+			files = append(files, acme.File{Cert: f.Cert, Key: f.Key, Pair: &f.Pair})
+		}
+	}
 	return component.Change{Commit: func(*component.Group) {
 		c.manager.Configure(acme.Settings{
 			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, ServeOnly: !c.agent.ordersCertificates(cfg),
+			EABKeyID: x.EABKeyID, EABKey: x.EABKey, Files: files,
 			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
 		})
 	}}, nil
@@ -87,20 +94,29 @@ func (c *acmeComponent) Run(ctx context.Context) { c.manager.Run(ctx) }
 
 func (c *acmeComponent) Repair(*component.Group) { c.manager.FlushUnsaved() }
 
+func (c *acmeComponent) HandOver(e *upgrade.Handover) (resume func()) {
+	state, resume := c.manager.HandOver()
+	e.Put("acme", state)
+	return resume
+}
+
+func (c *acmeComponent) TakeOver(e *upgrade.Handover) {
+	var state acme.Handover
+	e.Get("acme", &state)
+	c.manager.TakeOver(state)
+}
+
 // maxOrderFindings limits the findings about failed orders: if the CA is down, every name fails.
 const maxOrderFindings = 5
 
 func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	cfg := c.agent.config.Load()
 	states, problems := c.manager.Report()
-	authority, failing := "", 0
-	if u, err := url.Parse(cfg.ACME.Directory); err == nil {
-		authority = u.Host
-	}
+	failing := 0
 	for _, s := range states {
 		info.Certificates = append(info.Certificates, status.Certificate{
 			Names: []string{s.Name}, From: s.NotBefore, Until: s.NotAfter, Renew: s.NextOrder,
-			Source: authority, OrderedBy: s.OrderedBy, Error: s.LastError,
+			Source: s.Source, OrderedBy: s.OrderedBy, Error: s.LastError,
 		})
 		if s.LastError != "" && failing < maxOrderFindings {
 			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -154,4 +155,46 @@ backhand_certificate_start_timestamp_seconds%[1]s %[4]g`,
 		t.Fatal(err)
 	}
 	wantSeries(1)
+}
+
+func TestFileCertificateIsServedAfterRestartWithAuto(t *testing.T) {
+	t.Parallel()
+	ca, dir, addr := componenttest.NewCA(t), t.TempDir(), freePort(t)
+	ca.Write(t, dir, "www", 7, "www.example.test")
+	const eabKey = "c2VjcmV0LWhtYWMta2V5LWZyb20tdGhlLWNh"
+	if err := os.WriteFile(dir+"/eab", []byte(eabKey), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const route = "[[route]]\nhost = ['www.example.test']\nanswer = 204\n"
+	f := start(t, "{head}"+route+secured(addr, dir, "www"), Options{})
+	f.stop()
+	if err := f.ended(); err != nil {
+		t.Fatal(err)
+	}
+	next := &fixture{t: t, dir: f.dir, file: f.file, url: f.url, log: f.log, done: make(chan error, 1)}
+	next.write(fmt.Sprintf("{head}%s[[listen]]\naddress = %q\ncertificates = ['auto']\n[acme]\n"+
+		"directory = 'https://%s/dir'\neab_key_id = 'kid'\neab_key_file = '%s/eab'\n",
+		route, addr, origin(t, "not a CA").Listener.Addr(), dir))
+	if err := next.open(Options{}); err != nil {
+		t.Fatal(err)
+	}
+	next.run()
+	conn, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: ca.Pool(), ServerName: "www.example.test"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	next.eventually(func() error {
+		if c := next.View().Certificates; len(c) != 1 || c[0].Source != dir+"/www.pem" || c[0].Error == "" {
+			return fmt.Errorf("certificates: %+v", c)
+		}
+		return nil
+	})
+	view, _ := json.Marshal(next.View())
+	_, metrics := next.get("/backhand/metrics")
+	for _, secret := range []string{eabKey, "secret-hmac-key", "PRIVATE KEY"} {
+		if strings.Contains(string(view)+metrics+next.logged(), secret) {
+			t.Errorf("the status, metrics or log contain %q", secret)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/mail"
@@ -26,6 +27,9 @@ type ACME struct {
 	// Secret is shared by all load balancers and no other hosts. Without it, this agent uses its
 	// own account and shares nothing.
 	Secret Secret
+	// EABKeyID and EABKey are the credentials for external account binding. Default: none.
+	EABKeyID string
+	EABKey   Secret
 	// Idle suspends ordering because the secret or CA file cannot be read yet; see [Lenient].
 	Idle bool
 	// Names are the route hosts that need a certificate, in configuration order.
@@ -43,7 +47,10 @@ const (
 	minACMESecretLen = 32 // characters
 )
 
-var acmeSecretFile = secretKind{noun: "secret", examplePath: "/etc/backhand/acme.secret"}
+var (
+	acmeSecretFile = secretKind{noun: "secret", examplePath: "/etc/backhand/acme.secret"}
+	eabKeyFile     = secretKind{noun: "key", examplePath: "/etc/backhand/eab.key"}
+)
 
 // removeAutoCertificate removes "auto" from listen.certificates and reports whether it was present.
 func removeAutoCertificate(s *section) bool {
@@ -82,7 +89,9 @@ func (p *parser) readACME(s *section) {
 	if file, ok := s.String("ca", `"/etc/backhand/ca.pem"`); ok {
 		a.Roots = p.readCAFile(s, "ca", file)
 	}
+	a.EABKeyID, _ = s.String("eab_key_id", `"kid-1"`)
 	s.Get("secret")
+	s.Get("eab_key_file")
 	s.ReportUnknownKeys()
 
 	i := slices.IndexFunc(p.listeners, func(l listener) bool { return l.conf.Auto })
@@ -99,6 +108,7 @@ func (p *parser) readACME(s *section) {
 			letsEncryptURL)
 	default:
 		p.readACMESecret(s)
+		p.readEABKey(s)
 		p.collectACMEHosts(p.listeners[i])
 		p.warnACME(s)
 	}
@@ -119,13 +129,7 @@ func (p *parser) readACMESecret(s *section) {
 		}
 	}
 	p.readSecretSetting(s, "secret", acmeSecretFile, func(_ string, text []byte) error {
-		// Ignore whitespace and comments, so that copies changed by an editor still match.
-		var secret Secret
-		for line := range strings.Lines(string(text)) {
-			if line = strings.Join(strings.Fields(line), ""); !strings.HasPrefix(line, "#") {
-				secret = append(secret, line...)
-			}
-		}
+		secret := compactSecret(text)
 		if len(secret) < minACMESecretLen {
 			return fmt.Errorf("the secret has %d characters, not counting comment lines: "+
 				"use at least %d random characters, such as the output of 'openssl rand -hex 32'",
@@ -140,6 +144,38 @@ func (p *parser) readACMESecret(s *section) {
 			}
 		}
 		p.cfg.ACME.Secret = secret
+		return nil
+	})
+}
+
+// compactSecret removes whitespace and comments, so that copies changed by an editor still match.
+func compactSecret(text []byte) (secret Secret) {
+	for line := range strings.Lines(string(text)) {
+		if line = strings.Join(strings.Fields(line), ""); !strings.HasPrefix(line, "#") {
+			secret = append(secret, line...)
+		}
+	}
+	return secret
+}
+
+// readEABKey reads the HMAC key for external account binding (RFC 8555, section 7.3.4).
+func (p *parser) readEABKey(s *section) {
+	switch hasID := p.cfg.ACME.EABKeyID != ""; {
+	case hasID && !s.Has("eab_key_file"):
+		p.Wrong(s.LineOf("eab_key_id"), "acme.eab_key_id needs its key: "+
+			"set eab_key_file = %q, and put the HMAC key from the CA in that file", eabKeyFile.examplePath)
+	case !hasID && s.Has("eab_key_file"):
+		p.Wrong(s.LineOf("eab_key_file"), "acme.eab_key_file needs its key ID: "+
+			"set eab_key_id to the key ID from the CA")
+	}
+	p.readSecretSetting(s, "eab_key_file", eabKeyFile, func(_ string, text []byte) error {
+		encoded := strings.NewReplacer("+", "-", "/", "_").Replace(strings.TrimRight(string(compactSecret(text)), "="))
+		key, err := base64.RawURLEncoding.DecodeString(encoded)
+		if err != nil || len(key) == 0 {
+			return errors.New("the file does not contain a base64 key: " +
+				"put only the HMAC key from the CA in it")
+		}
+		p.cfg.ACME.EABKey = key
 		return nil
 	})
 }

@@ -37,6 +37,7 @@ func frontHost(t *testing.T) Env {
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		text, ok := map[string]string{
 			"/keys": "1 " + secret(1), "/secret": "1 " + secret(2) + "\n", "/edited": "\ufeff# ours\r\n 1\t" + secret(2) + " \r\n\r\n", "/short": "hunter2",
+			"/eab-url": "# from the CA\n-_8\n", "/eab-std": "+/8=\r\n", "/eab-bad": "hunter2!",
 		}[file]
 		if !ok {
 			return nil, 0, fs.ErrNotExist
@@ -74,6 +75,11 @@ func TestACMEAndObeyErrors(t *testing.T) {
 		{"/secret", "/short", "17: acme.secret: the secret has 7 characters"},
 		{"/secret", "/none", "17: acme.secret cannot be read"},
 		{"/secret", "hunter2", "17: acme.secret is not an absolute path"},
+		{"[acme]", "[acme]\neab_key_id = 'kid'", "16: acme.eab_key_id needs its key"},
+		{"[acme]", "[acme]\neab_key_file = '/eab-url'", "16: acme.eab_key_file needs its key ID"},
+		{"[acme]", "[acme]\neab_key_file = 'hunter2'\neab_key_id = 'kid'", "16: acme.eab_key_file is not an absolute path"},
+		{"[acme]", "[acme]\neab_key_file = '/eab-bad'\neab_key_id = 'kid'", "16: acme.eab_key_file: the file does not contain a base64 key"},
+		{"[acme]", "[acme]\neab_key = 'hunter2'", "16: unknown setting acme.eab_key"},
 		{"host = ", "# ", `14: listen.certificates is "auto", but no route has a host`},
 		{"[node]", "[node]\nobey = [\"reload\"]", `3: node.obey has "reload"`},
 	} {
@@ -93,5 +99,19 @@ func TestACMESecret(t *testing.T) {
 	}
 	if c := read("/none"); !c.ACME.Idle || len(c.Absent) != 1 || len(c.Listen) != 2 {
 		t.Errorf("without it an agent does not serve what it has: %+v, %+v", c.ACME, c.Absent)
+	}
+}
+
+func TestEABKey(t *testing.T) {
+	read := func(file string) *Config {
+		return good(t, autoFile+"eab_key_id = 'kid'\neab_key_file = '"+file+"'\n", frontHost(t), ForRun(), Lenient())
+	}
+	for _, file := range []string{"/eab-url", "/eab-std"} {
+		if a := read(file).ACME; a.EABKeyID != "kid" || string(a.EABKey) != "\xfb\xff" || fmt.Sprint(a.EABKey) != "(secret)" {
+			t.Errorf("%s: got the ID %q and the key %x", file, a.EABKeyID, []byte(a.EABKey))
+		}
+	}
+	if c := read("/none"); c.ACME.Idle || len(c.Absent) != 1 {
+		t.Errorf("an unreadable key must be reported and not stop renewals: %+v, %+v", c.ACME, c.Absent)
 	}
 }

@@ -100,7 +100,7 @@ func (c *Certificate) reload(now time.Time) (isNew bool, err error) {
 		return false, err
 	}
 	valid := func(x *x509.Certificate) bool { return !now.Before(x.NotBefore) && now.Before(x.NotAfter) }
-	if valid(c.Pair.Leaf) {
+	if c.Pair.Leaf != nil && valid(c.Pair.Leaf) {
 		if !valid(pair.Leaf) {
 			return false, errors.New(expiryWarning("the new certificate", pair.Leaf, now))
 		}

@@ -108,6 +108,7 @@ var securityFiles = map[string]securityFile{
 	"farm.ca":           {consequence: "TLS connections to that farm's members fail", idKey: "name"},
 	"listen.client_ca":  {consequence: "routes with client_cert reject all clients of that listener", idKey: "address"},
 	"acme.ca":           {consequence: "no certificates are ordered"},
+	"acme.eab_key_file": {consequence: "no account can be registered at the CA"},
 }
 
 // reportUnreadable records an unreadable secret or CA file. For a setting that is not in

@@ -19,7 +19,7 @@ func (m *Manager) Challenge(host, token string) string {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r := m.records[host]; r != nil && (r.expectsChallenge(s.Directory) || m.mayMissOrders(s)) {
+	if r := m.records[host]; r != nil && (r.expectsChallenge() || m.mayMissOrders(s)) {
 		return token + "." + s.keys.thumbprint
 	}
 	return ""
@@ -27,9 +27,9 @@ func (m *Manager) Challenge(host, token string) string {
 
 // expectsChallenge reports whether an order is due, or a node has announced one. Nodes learn the
 // CA's renewal window at different times, so a peer may order before this node considers it due.
-func (r *record) expectsChallenge(directory string) bool {
+func (r *record) expectsChallenge() bool {
 	now := time.Now()
-	return !now.Before(r.renewalTime(directory)) || r.attempts.Failures > 0 && now.Before(r.attempts.Next)
+	return !now.Before(r.renewalTime()) || r.attempts.Failures > 0 && now.Before(r.attempts.Next)
 }
 
 // mayMissOrders reports whether a load balancer with the same account could order without this node

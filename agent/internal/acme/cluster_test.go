@@ -28,9 +28,9 @@ import (
 )
 
 // runAuthority is the program of host 5: pebble, which puts its challenges to host 4. It says each order, and wants those
-// certificates renewed for which there is a file in dir.
+// certificates renewed for which there is a file in dir. It delays downloads while dir has a file "hold".
 func runAuthority(dir string) error {
-	pebble, root, _, err := newPebble("10.58.4.4", 80)
+	pebble, root, _, err := newPebble("10.58.4.4", 80, "")
 	if err != nil {
 		return err
 	}
@@ -45,6 +45,12 @@ func runAuthority(dir string) error {
 		if !strings.Contains(r.URL.Path, "renewalInfo") {
 			if strings.HasPrefix(r.URL.Path, "/finalize-order/") {
 				fmt.Println("order of", r.RemoteAddr)
+			}
+			if _, err := os.Stat(dir + "/hold"); err == nil && strings.HasPrefix(r.URL.Path, "/certZ/") {
+				fmt.Println("holding")
+				for ; err == nil && r.Context().Err() == nil; _, err = os.Stat(dir + "/hold") {
+					time.Sleep(20 * time.Millisecond)
+				}
 			}
 			pebble.ServeHTTP(w, r)
 			return
@@ -169,10 +175,11 @@ func (f *fronts) wantOrders(after string, want int) {
 	f.t.Log(time.Now().Format("05.0"), after)
 }
 
-func TestNodesShareCertificateFromPebble(t *testing.T) {
+// newFronts starts pebble on host 5.
+func newFronts(t *testing.T) *fronts {
 	lab.Need(t, "root", "ip", "nft")
 	t.Parallel()
-	f := &fronts{t: t, program: agenttest.BuildAgent(t), dir: t.TempDir(), lab: lab.New(t, 5), agents: map[int]*lab.Process{}, roots: x509.NewCertPool()}
+	f := &fronts{t: t, dir: t.TempDir(), lab: lab.New(t, 5), agents: map[int]*lab.Process{}, roots: x509.NewCertPool()}
 	self, err := os.Executable()
 	f.must(err)
 	f.authority = f.lab.Host(5).Start(t, self, "pebble", f.dir)
@@ -180,9 +187,18 @@ func TestNodesShareCertificateFromPebble(t *testing.T) {
 	root, err := os.ReadFile(f.dir + "/root.pem")
 	f.must(err)
 	f.roots.AppendCertsFromPEM(root)
+	return f
+}
+
+func (f *fronts) createKeys() {
 	f.must(exec.Command(f.program, "keygen", f.dir+"/keys").Run())
 	f.must(exec.Command(f.program, "keygen", f.dir+"/secret").Run())
+}
 
+func TestNodesShareCertificateFromPebble(t *testing.T) {
+	f := newFronts(t)
+	f.program = agenttest.BuildAgent(t)
+	f.createKeys()
 	f.start(4, 3, 2)
 	first := f.agree(nil, 2, 3, 4)
 	f.wantOrders("the start of three fronts", 1)

@@ -6,8 +6,11 @@
 //	challenge.go     which http-01 challenges this node answers
 //	keys.go          the account key and the encryption key, both derived from one secret
 //	record.go        the state of one name, and which of two records wins
-//	store.go         records on disk
+//	store.go         records on disk, per CA
+//	files.go         certificate files that stay in use until a certificate is issued
+//	handover.go      the state that an upgrade passes to the new process
 //	order.go         which node orders and when: renewal windows and backoff
+//	rate_limit.go    Retry-After, and the names that it applies to
 //	replication.go   exchange of records with peers
 //	ca_client.go     the ACME protocol, through a library
 //
@@ -18,7 +21,8 @@
 //     would make orders fail during a partition. A node passes challenges on to the web servers
 //     only while it knows that no load balancer is ordering.
 //   - Each name has its own certificate, so a name that points elsewhere does not affect others.
-//   - Of two certificates, the one with the later NotBefore wins, whichever node ordered it.
+//   - Of two certificates from the configured CA, the one with the later NotBefore wins, whichever
+//     node ordered it. One from another CA or a file is only a fallback.
 //   - The node with the lowest ID orders. After a failure the next node does, since the fault may
 //     be local. Each further node waits 30 s longer than the previous one before ordering, so no
 //     node depends on another.

@@ -2,12 +2,14 @@ package acme
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +30,8 @@ type world struct {
 	settings Settings
 	dirs     map[int]string
 	stops    map[int]func()
+	handover Handover                    // for the next node that starts
+	onDisk   map[string]*tls.Certificate // certificate files
 
 	mu       sync.Mutex
 	running  map[int]*Manager
@@ -45,6 +49,7 @@ type try struct {
 	by       int
 	at       time.Time
 	replaces bool
+	name     string
 }
 
 func inWorld(t *testing.T, story func(w *world)) {
@@ -78,6 +83,9 @@ func (w *world) start(fronts ...int) {
 		me := inhabitant{w, i}
 		m := New(Config{Self: node.ID{byte(i)}, Dir: w.dirs[i], Log: slog.New(slog.DiscardHandler), Peers: me.fronts, Send: me.ask})
 		m.pollInterval, m.newCA = 10*time.Second, func(*activeSettings) certAuthority { return me }
+		m.cfg.ReadFile = func(cert, _ string) *tls.Certificate { return w.onDisk[cert] }
+		m.TakeOver(w.handover)
+		w.handover = Handover{}
 		w.with(func() { w.running[i] = m; w.boots[i]++ })
 		w.reload(i)
 		ctx, cancel := context.WithCancel(w.t.Context())
@@ -178,9 +186,12 @@ func (w inhabitant) ask(_ context.Context, to *node.Node, message []byte) ([]byt
 	return answer, err
 }
 
-func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certificate) (_ string, f *orderFailure) {
+func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certificate, placed *atomic.Pointer[placedOrder]) (_ string, f *orderFailure) {
 	w.with(func() {
-		if w.tries = append(w.tries, try{w.i, time.Now(), replaces != nil}); w.fault != nil {
+		if !placed.CompareAndSwap(nil, &placedOrder{URL: name}) {
+			return // continued, not placed
+		}
+		if w.tries = append(w.tries, try{w.i, time.Now(), replaces != nil, name}); w.fault != nil {
 			f = w.fault(w.i)
 		}
 	})

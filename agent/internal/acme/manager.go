@@ -27,6 +27,8 @@ type Config struct {
 	Peers func() (live []*node.Node, complete bool)
 	// Send delivers a message to a peer's Manager.HandleSync and returns the response.
 	Send func(ctx context.Context, to *node.Node, message []byte) ([]byte, error)
+	// ReadFile loads a certificate file and its key, or returns nil.
+	ReadFile func(cert, key string) *tls.Certificate
 }
 
 // Settings holds the reloadable settings. The zero value disables the Manager.
@@ -34,6 +36,9 @@ type Settings struct {
 	Names          []string // lowercase host names
 	Directory      string
 	Email          string
+	EABKeyID       string         // for external account binding
+	EABKey         []byte         // nil without it
+	Files          []File         // the listeners' certificate files
 	Roots          *x509.CertPool // roots for the CA's own TLS; nil for the system's
 	Secret         []byte         // nil: use a local secret and share nothing
 	ServeOnly      bool           // serve stored certificates but order none
@@ -61,18 +66,26 @@ type Manager struct {
 	syncWanted   chan struct{} // signals that a sync is due
 	syncSlots    chan struct{} // semaphore for concurrent syncs
 
-	mu           sync.Mutex
-	records      map[string]*record
-	peers        map[node.ID]*peer
-	allPeersLive bool   // see Config.Peers
-	localSecret  []byte // see loadLocalSecret
+	mu            sync.Mutex
+	records       map[string]*record
+	peers         map[node.ID]*peer
+	allPeersLive  bool   // see Config.Peers
+	localSecret   []byte // see loadLocalSecret
+	configured    bool
+	unsaved       map[string][]byte // contents of files that are not on disk yet
+	saveErr       error             // from the last write
+	limitedNames  map[string]bool   // see pauseAfter
+	nextInfoQuery time.Time         // see renewalWindow.pause
+	ordering      *orderClaim       // the order in progress, if any
+	interrupted   *interruptedOrder // to be continued
+	handedOver    bool              // a new process is taking over
 }
 
 // New returns a Manager without names.
 func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, newCA: newClient, pollInterval: time.Second / 2, syncWanted: make(chan struct{}, 1), syncSlots: make(chan struct{}, maxConcurrentSyncs),
-		records: map[string]*record{}, peers: map[node.ID]*peer{},
+		records: map[string]*record{}, peers: map[node.ID]*peer{}, unsaved: map[string][]byte{}, limitedNames: map[string]bool{},
 	}
 	m.settings.Store(&activeSettings{})
 	return m
@@ -98,17 +111,21 @@ func (m *Manager) Configure(to Settings) {
 	}
 	for _, name := range s.Names {
 		s.wanted[name] = true
-		switch r := m.records[name]; {
-		case r == nil:
-			r = m.load(name, s.Directory)
-			if m.records[name] = r; r.cert != nil {
-				m.served.Store(name, &r.cert.pair)
-			}
-		case s.Directory != m.settings.Load().Directory:
-			r.attempts = orderAttempts{}
-		default:
-			r.retryNow = r.attempts.Failures > 0
+	}
+	old := m.settings.Swap(s)
+	oldFiles := sync.OnceValue(func() []File {
+		if m.configured {
+			return old.Files
 		}
+		return m.readRememberedFiles()
+	})
+	for _, name := range s.Names {
+		if r := m.records[name]; r != nil && s.Directory == old.Directory {
+			r.retryNow = r.attempts.Failures > 0
+			continue
+		}
+		m.records[name] = m.load(name, s.Directory, func(name string) *certificate { return copyFromFiles(oldFiles(), name) })
+		m.serve(name, m.records[name])
 	}
 	for name := range m.records {
 		if !s.wanted[name] {
@@ -116,7 +133,9 @@ func (m *Manager) Configure(to Settings) {
 			m.served.Delete(name)
 		}
 	}
-	m.settings.Store(s)
+	m.configured = true
+	m.rememberFiles(s.Files)
+	m.flush()
 	m.scheduleSyncAll()
 }
 
@@ -166,6 +185,7 @@ type State struct {
 	NotBefore time.Time
 	NotAfter  time.Time // zero if there is no certificate
 	NextOrder time.Time
+	Source    string // host of the CA, or the file that is served until the CA issues one
 	OrderedBy string
 	LastError string // cause and remedy of the last failed order
 }
@@ -184,20 +204,20 @@ const FindingKind = "certificate"
 func (m *Manager) Report() (states []State, problems []status.Finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := m.settings.Load()
+	s, paused := m.settings.Load(), m.pausedUntil()
 	for _, name := range s.Names {
 		r := m.records[name]
-		st := State{Name: name, NextOrder: r.nextOrderTime(s.Directory), LastError: r.attempts.LastError}
-		if r.cert != nil {
-			st.NotBefore, st.NotAfter, st.OrderedBy = r.cert.pair.Leaf.NotBefore, r.cert.pair.Leaf.NotAfter, r.cert.OrderedBy
-		}
-		if r.saveErr != nil && problems == nil {
-			problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
-				"which CAs allow only a few times per week", r.saveErr)
-			const remedy = "let the agent write to node.state_dir"
-			problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
+		st := State{Name: name, NextOrder: later(r.nextOrderTime(), paused), Source: caHost(s.Directory), LastError: r.attempts.LastError}
+		if c := r.current(); c != nil {
+			st.NotBefore, st.NotAfter, st.Source, st.OrderedBy = c.pair.Leaf.NotBefore, c.pair.Leaf.NotAfter, c.source(), c.OrderedBy
 		}
 		states = append(states, st)
+	}
+	if m.saveErr != nil && len(s.Names) > 0 {
+		problem := fmt.Sprintf("cannot store certificates (%v), so a restart may order them again, "+
+			"which CAs allow only a few times per week", m.saveErr)
+		const remedy = "let the agent write to node.state_dir"
+		problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
 	}
 	for _, f := range m.peers {
 		if f.err != nil && time.Since(f.failingSince) > staggerDelay {
@@ -212,9 +232,26 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 
 // installCertificate stores c and starts serving it. m.mu must be held.
 func (m *Manager) installCertificate(name string, r *record, c *certificate, t orderAttempts) {
-	*r = record{cert: c, attempts: t}
+	if *r = (record{cert: c, attempts: t, fallback: r.fallback, serving: r.serving}); !r.needsFallback() {
+		r.fallback = nil
+	}
+	m.write(m.queueCertificate(name, c))
 	m.save(name, r)
-	m.served.Store(name, &c.pair)
+	m.serve(name, r)
 	m.cfg.Log.Info("serving a new certificate", "name", name, "until", c.pair.Leaf.NotAfter,
 		"ordered_by", c.OrderedBy)
+}
+
+// serve makes handshakes use the current certificate of r. m.mu must be held.
+func (m *Manager) serve(name string, r *record) {
+	c := r.current()
+	if c == nil || c == r.serving {
+		return
+	}
+	r.serving = c
+	m.served.Store(name, &c.pair)
+	if c == r.fallback {
+		m.cfg.Log.Info("serving a previous certificate until the CA issues one", "name", name,
+			"source", c.source(), "until", c.pair.Leaf.NotAfter)
+	}
 }

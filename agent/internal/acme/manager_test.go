@@ -190,11 +190,11 @@ func TestOldCertificateServesDuringCAChange(t *testing.T) {
 		w.pass(time.Minute)
 		old := w.running[1].Certificate(site)
 		w.settings.Directory = "https://other.test/dir"
-		if w.reload(1); w.running[1].Certificate(site) != old {
+		if w.reload(1); !w.running[1].Certificate(site).Leaf.Equal(old.Leaf) {
 			w.t.Error("the old one is gone")
 		}
 		w.pass(time.Minute)
-		if w.wantOrders(1, 1); w.running[1].Certificate(site) == old || w.allTries()[1].replaces {
+		if w.wantOrders(1, 1); w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allTries()[1].replaces {
 			w.t.Error("the old one is served still, or was named to who does not know it")
 		}
 	})
@@ -294,15 +294,13 @@ func FuzzRecord(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		m := New(Config{Log: slog.New(slog.DiscardHandler)})
-		r, err := parseStoredRecord(text, site, "")
-		if err != nil {
-			r = &record{}
-		}
+		m.unsaved[site+".json"] = text
+		r := m.load(site, "", func(string) *certificate { return nil })
 		m.records[site] = r
 		var l syncList
 		_ = json.Unmarshal(text, &l)
 		m.mergeRecords(l)
-		if time.Until(r.attempts.Next) > maxBackoff || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
+		if time.Until(r.attempts.Next) > maxBackoff || time.Until(m.pausedUntil()) > maxPause || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
 			t.Errorf("record %+v", r)
 		}
 	})

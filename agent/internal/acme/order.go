@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,15 +32,15 @@ var backoffSchedule = [...]time.Duration{time.Minute, 4 * time.Minute, 15 * time
 // gets eight attempts in the last third of its lifetime.
 func (r *record) backoff() time.Duration {
 	d := backoffSchedule[min(max(r.attempts.Failures, 1), len(backoffSchedule))-1]
-	if r.cert != nil {
-		d = min(d, r.cert.lifetime()/24)
+	if c := r.current(); c != nil {
+		d = min(d, c.lifetime()/24)
 	}
 	return d
 }
 
 // nextOrderTime returns the earliest time at which an order is both needed and allowed.
-func (r *record) nextOrderTime(directory string) time.Time {
-	at := r.renewalTime(directory)
+func (r *record) nextOrderTime() time.Time {
+	at := r.renewalTime()
 	if !r.retryNow || r.attempts.MustWait {
 		at = later(at, r.attempts.Next)
 	}
@@ -51,7 +52,10 @@ func (r *record) nextOrderTime(directory string) time.Time {
 
 // orderAll sequentially places the orders that are due and this node's turn.
 func (m *Manager) orderAll(ctx context.Context) {
-	for _, name := range m.settings.Load().Names {
+	if c := m.claimInterrupted(); c != nil {
+		m.order(ctx, c)
+	}
+	for _, name := range m.dueNames() {
 		if ctx.Err() != nil {
 			return
 		}
@@ -59,6 +63,31 @@ func (m *Manager) orderAll(ctx context.Context) {
 			m.order(ctx, c)
 		}
 	}
+}
+
+// dueNames returns the names that may be ordered now. Those with the fewest failures come first,
+// and among them those with a certificate, so that failing names cannot use up a rate limit that
+// renewals need. It also replaces expired certificates with their fallbacks.
+func (m *Manager) dueNames() (due []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now, paused := time.Now(), m.pausedUntil()
+	for _, name := range m.settings.Load().Names {
+		r := m.records[name]
+		if m.serve(name, r); now.Before(later(r.nextOrderTime(), paused)) {
+			r.dueSince = time.Time{}
+		} else {
+			due = append(due, name)
+		}
+	}
+	rank := func(r *record) int {
+		if r.current() == nil {
+			return 2*r.attempts.Failures + 1
+		}
+		return 2 * r.attempts.Failures
+	}
+	slices.SortStableFunc(due, func(a, b string) int { return rank(m.records[a]) - rank(m.records[b]) })
+	return due
 }
 
 // orderClaim is an order that this node has committed to placing.
@@ -69,6 +98,8 @@ type orderClaim struct {
 	oldCert      *certificate
 	prevAttempts orderAttempts
 	attempts     orderAttempts
+	placed       atomic.Pointer[placedOrder] // set once the CA has accepted the order
+	cancel       context.CancelFunc
 }
 
 // claimOrder returns a claim if an order is due and it is this node's turn, or else nil. It records
@@ -77,11 +108,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, r, now := m.settings.Load(), m.records[name], time.Now()
-	if r == nil || s.keys == nil {
-		return nil
-	}
-	if now.Before(r.nextOrderTime(s.Directory)) {
-		r.dueSince = time.Time{}
+	if r == nil || s.keys == nil || m.handedOver || m.interrupted != nil || now.Before(r.nextOrderTime()) {
 		return nil
 	}
 	if r.dueSince.IsZero() {
@@ -91,13 +118,22 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 	if s.sharingEnabled() && now.Sub(r.dueSince) < s.DiscoveryDelay+staggerDelay*time.Duration(m.queuePosition(name, r)) {
 		return nil
 	}
-	c := &orderClaim{name: name, settings: s, record: r, oldCert: r.cert, prevAttempts: r.attempts}
+	if now.Before(m.pausedUntil()) { // since dueNames was called
+		return nil
+	}
 	t := r.attempts.rebase(now, now)
 	t.Failures, t.Orders, t.MustWait = t.Failures+1, append(t.Orders, now), true
+	return m.announceOrder(name, r, t)
+}
+
+// announceOrder publishes t with a delay that keeps other nodes from ordering, and returns the
+// claim. m.mu must be held.
+func (m *Manager) announceOrder(name string, r *record, t orderAttempts) *orderClaim {
+	c := &orderClaim{name: name, settings: m.settings.Load(), record: r, oldCert: r.cert, prevAttempts: r.attempts, cancel: func() {}}
 	r.attempts = t
-	t.Next = now.Add(max(r.backoff(), orderTimeout))
+	t.Next = time.Now().Add(max(r.backoff(), orderTimeout))
 	m.publishAttempts(name, r, t)
-	c.attempts = r.attempts
+	c.attempts, m.ordering = r.attempts, c
 	return c
 }
 
@@ -139,17 +175,21 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 	defer cancel()
 	m.syncAll()
 	m.mu.Lock()
-	current := m.claimIsCurrent(c)
+	c.cancel = cancel
+	current := m.claimIsCurrent(c) && m.interrupted == nil
+	if !current {
+		m.ordering = nil
+	}
 	m.mu.Unlock()
 	if !current {
 		return
 	}
 	var replaces *x509.Certificate
-	if c.oldCert != nil && c.oldCert.Directory == c.settings.Directory {
+	if c.oldCert != nil {
 		replaces = c.oldCert.pair.Leaf
 	}
 	m.cfg.Log.Info("ordering a certificate", "name", c.name, "directory", c.settings.Directory)
-	text, failed := c.settings.authority.order(ctx, c.name, replaces)
+	text, failed := c.settings.authority.order(ctx, c.name, replaces, &c.placed)
 	var cert *certificate
 	if failed == nil {
 		var err error
@@ -162,10 +202,14 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.ordering = nil
 	switch {
 	case failed == nil && m.records[c.name] == c.record:
+		clear(m.limitedNames)
 		m.recordSuccess(c, cert)
-	case failed != nil && m.claimIsCurrent(c) && !errors.Is(ctx.Err(), context.Canceled):
+	case failed == nil: // a reload changed the CA or removed the name
+		m.archive(c.name, cert)
+	case m.claimIsCurrent(c) && !errors.Is(ctx.Err(), context.Canceled):
 		m.recordFailure(c, failed)
 	}
 }
@@ -199,11 +243,16 @@ func (m *Manager) recordFailure(c *orderClaim, f *orderFailure) {
 	if !f.ordered {
 		t.Orders, wait = slices.Clone(c.prevAttempts.Orders), min(wait, maxUnreachableBackoff)
 	}
-	t.Next, t.MustWait = time.Now().Add(min(max(wait, f.retryAfter), maxBackoff)), f.retryAfter > 0
+	t.Next, t.MustWait = time.Now().Add(min(max(wait, c.record.limitRetryAfter(f)), maxBackoff)), f.retryAfter > 0
+	if pause := m.pauseAfter(c.name, f); pause > 0 {
+		t.PauseUntil = time.Now().Add(pause)
+		m.cfg.Log.Warn("the CA is overloaded or limits this account; pausing all orders",
+			"until", t.PauseUntil.Round(time.Second))
+	}
 	t.LastError = truncate(fmt.Sprintf("order by %s failed: %.350s; %s", c.settings.Node, f.cause, f.remedy))
 	m.publishAttempts(c.name, c.record, t)
 	m.cfg.Log.Warn("cannot obtain a certificate", "name", c.name, "err", t.LastError,
-		"next_try", c.record.nextOrderTime(c.settings.Directory).Round(time.Second))
+		"next_try", c.record.nextOrderTime().Round(time.Second))
 }
 
 // renewalWindow is the CA's suggested renewal period (RFC 9773). It moves earlier if the CA is
@@ -211,12 +260,18 @@ func (m *Manager) recordFailure(c *orderClaim, f *orderFailure) {
 type renewalWindow struct {
 	from, until time.Time
 	retryAfter  time.Duration // until the next query; 0 if unspecified
+	pause       time.Duration // for all queries, if the CA is overloaded or limits them
 }
 
 // refreshRenewalInfo queries the renewal windows that are due. On error the previous one is kept.
 func (m *Manager) refreshRenewalInfo(ctx context.Context) {
-	s := m.settings.Load()
+	m.mu.Lock()
+	s, paused := m.settings.Load(), later(m.nextInfoQuery, m.pausedUntil())
+	m.mu.Unlock()
 	for _, name := range s.Names {
+		if time.Now().Before(paused) {
+			return
+		}
 		var cert *certificate
 		m.mu.Lock()
 		r := m.records[name]
@@ -229,6 +284,8 @@ func (m *Manager) refreshRenewalInfo(ctx context.Context) {
 		}
 		a, err := s.authority.renewalInfo(ctx, cert.pair.Leaf)
 		m.mu.Lock()
+		paused = time.Now().Add(a.pause)
+		m.nextInfoQuery = paused
 		if r.cert == cert {
 			again := cmp.Or(a.retryAfter, min(6*time.Hour, cert.lifetime()/24))
 			r.nextInfoQuery = time.Now().Add(min(max(again, min(time.Minute, cert.lifetime()/1000)), 24*time.Hour))

@@ -36,8 +36,8 @@ func TestMain(m *testing.M) {
 }
 
 // newPebble returns Let's Encrypt's authority for tests, and its root in PEM. It asks a name server of its own, by which only
-// site has an address.
-func newPebble(address string, port int) (_ http.Handler, root []byte, names io.Closer, err error) {
+// site has an address. If eabKey is not empty, it requires external account binding with the key ID "kid".
+func newPebble(address string, port int, eabKey string) (_ http.Handler, root []byte, names io.Closer, err error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, nil, nil, err
@@ -52,8 +52,11 @@ func newPebble(address string, port int) (_ http.Handler, root []byte, names io.
 	}))
 	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
 	signer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: 1000}})
-	web := wfe.New(quiet, store, va.New(quiet, port, 0, false, ln.Addr().String(), store), signer, []string{"ca.test"}, false, false, 0, 0)
-	return web.Handler(), signer.GetRootCert(0).PEM(), ln, nil
+	web := wfe.New(quiet, store, va.New(quiet, port, 0, false, ln.Addr().String(), store), signer, []string{"ca.test"}, false, eabKey != "", 0, 0)
+	if eabKey != "" {
+		err = store.AddExternalAccountKeyByID("kid", eabKey)
+	}
+	return web.Handler(), signer.GetRootCert(0).PEM(), ln, err
 }
 
 func isOrder(r *http.Request) bool { return r.URL.Path == "/order-plz" }
@@ -66,7 +69,7 @@ func TestOrdersAtPebble(t *testing.T) {
 		fmt.Fprint(w, front.Challenge(host, path.Base(r.URL.Path)))
 	}))
 	defer web.Close()
-	pebble, _, names, err := newPebble("127.0.0.1", web.Listener.Addr().(*net.TCPAddr).Port)
+	pebble, _, names, err := newPebble("127.0.0.1", web.Listener.Addr().(*net.TCPAddr).Port, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +98,7 @@ func TestOrdersAtPebble(t *testing.T) {
 	}
 	order := func(what string, a certAuthority, old *x509.Certificate, wantOrders int32, remedy string) (*x509.Certificate, *orderFailure) {
 		t.Helper()
-		text, f := a.order(t.Context(), site, old)
+		text, f := a.order(t.Context(), site, old, new(atomic.Pointer[placedOrder]))
 		if n := orders.Swap(0); n != wantOrders || (f == nil) != (remedy == "") || !strings.Contains(cmp.Or(f, &orderFailure{}).remedy, remedy) {
 			t.Fatalf("%s: %d orders, %+v; want %d, %q", what, n, f, wantOrders, remedy)
 		}

@@ -18,15 +18,18 @@ const (
 
 // record is the state of one name.
 type record struct {
-	cert     *certificate  // nil until one is obtained
+	cert     *certificate  // from the configured CA; nil until one is obtained
 	attempts orderAttempts // for the next certificate
 
+	// fallback is served while cert is missing or expired. It is from another CA or a [File].
+	fallback *certificate
+
 	// Local state, not replicated.
-	dueSince         time.Time // zero if no order is due
-	retryNow         bool      // the configuration was reloaded since the last failure
-	suggestedRenewal time.Time // from the CA; zero if unknown
-	nextInfoQuery    time.Time // when to query the renewal info again
-	saveErr          error     // from the last save
+	serving          *certificate // as in Manager.served
+	dueSince         time.Time    // zero if no order is due
+	retryNow         bool         // the configuration was reloaded since the last failure
+	suggestedRenewal time.Time    // from the CA; zero if unknown
+	nextInfoQuery    time.Time    // when to query the renewal info again
 }
 
 // certificate is an immutable parsed certificate with its key.
@@ -97,10 +100,26 @@ func (r *record) version() certVersion {
 	return r.cert.version
 }
 
+// needsFallback reports whether r.cert is missing or might expire before it is renewed.
+func (r *record) needsFallback() bool {
+	return r.cert == nil || !time.Now().Before(r.cert.lastFractionStart(3))
+}
+
+func (r *record) fallbackOrCert() *certificate { return cmp.Or(r.fallback, r.cert) }
+
+// current returns the certificate to serve, or nil.
+func (r *record) current() *certificate {
+	if r.cert == nil || r.fallback != nil && time.Now().After(r.cert.pair.Leaf.NotAfter) &&
+		r.fallback.pair.Leaf.NotAfter.After(r.cert.pair.Leaf.NotAfter) {
+		return r.fallback
+	}
+	return r.cert
+}
+
 // renewalTime returns when a new certificate is needed.
-func (r *record) renewalTime(directory string) time.Time {
+func (r *record) renewalTime() time.Time {
 	switch {
-	case r.cert == nil || r.cert.Directory != directory:
+	case r.cert == nil:
 		return time.Time{}
 	case r.suggestedRenewal.IsZero():
 		return r.cert.lastFractionStart(3)
@@ -120,6 +139,8 @@ type orderAttempts struct {
 	Next      time.Time   `json:"next"`
 	MustWait  bool        `json:"firm"` // a reload does not shorten the backoff
 	LastError string      `json:"trouble"`
+	// PauseUntil delays the orders for all names.
+	PauseUntil time.Time `json:"pause_until,omitzero"`
 }
 
 func (t orderAttempts) compare(o orderAttempts) int {
@@ -133,6 +154,11 @@ var wireEpoch = time.Unix(0, 0).UTC()
 // all fields to valid ranges.
 func (t orderAttempts) rebase(from, to time.Time) orderAttempts {
 	t.Next = to.Add(min(max(t.Next.Sub(from), 0), maxBackoff))
+	if left := t.PauseUntil.Sub(from); left > 0 {
+		t.PauseUntil = to.Add(min(left, maxPause))
+	} else {
+		t.PauseUntil = time.Time{}
+	}
 	t.Orders = slices.Clone(t.Orders[max(len(t.Orders)-maxOrdersPerHour, 0):])
 	for i, at := range t.Orders {
 		t.Orders[i] = to.Add(min(max(at.Sub(from), -time.Hour), 0))

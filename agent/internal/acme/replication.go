@@ -179,10 +179,16 @@ func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 func (m *Manager) exportRecords(theirs syncList) syncList {
 	ours, budget, now := syncList{}, maxSyncCertBytes, time.Now()
 	for name, r := range m.records {
-		e := syncEntry{Version: r.version(), Attempts: r.attempts.rebase(now, wireEpoch)}
-		if t, wanted := theirs[name]; wanted && budget > 0 && r.cert != nil && e.Version.compare(t.Version, m.settings.Load().Directory) > 0 {
-			e.Certificate = &r.cert.pemBundle
-			budget -= len(r.cert.PEM)
+		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch)}, r.cert
+		if c == nil && r.fallback != nil && !r.fallback.isFile() {
+			c = r.fallback // for a node that joins during a change of CA
+		}
+		if c != nil {
+			e.Version = c.version
+		}
+		if t, wanted := theirs[name]; wanted && budget > 0 && c != nil && e.Version.compare(t.Version, m.settings.Load().Directory) > 0 {
+			e.Certificate = &c.pemBundle
+			budget -= len(c.PEM)
 		}
 		ours[name] = e
 	}
@@ -198,8 +204,18 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 		if r == nil {
 			continue
 		}
-		t := e.Attempts.rebase(wireEpoch, time.Now())
-		switch newer := e.Version.compare(r.version(), m.settings.Load().Directory); {
+		t, directory := e.Attempts.rebase(wireEpoch, time.Now()), m.settings.Load().Directory
+		if e.Version.Directory != directory {
+			// A certificate from another CA, such as a staging one, never replaces a local one.
+			if e.Certificate != nil && r.current() == nil {
+				if r.fallback = m.parseReceived(name, e); r.fallback != nil {
+					m.save(name, r)
+					m.serve(name, r)
+				}
+			}
+			e.Version = certVersion{}
+		}
+		switch newer := e.Version.compare(r.version(), directory); {
 		case newer == 0 && t.compare(r.attempts) > 0:
 			r.attempts, r.retryNow, r.dueSince = t, false, time.Time{}
 			m.save(name, r)
@@ -207,17 +223,24 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 			// The certificate comes in a later response; do not order until then.
 			behind, r.dueSince = true, time.Now().Add(staggerDelay)
 		case newer > 0:
-			c, err := e.Certificate.parse(name)
-			if err != nil || c.version != e.Version {
-				m.cfg.Log.Warn("received an unusable certificate from another load balancer",
-					"name", name, "err", err)
-				continue
+			if c := m.parseReceived(name, e); c != nil {
+				m.installCertificate(name, r, c, t)
+				installed = true
 			}
-			m.installCertificate(name, r, c, t)
-			installed = true
 		}
 	}
 	return installed, behind
+}
+
+// parseReceived returns the certificate in e, or nil if it is unusable.
+func (m *Manager) parseReceived(name string, e syncEntry) *certificate {
+	c, err := e.Certificate.parse(name)
+	if err != nil || c.version != e.Version {
+		m.cfg.Log.Warn("received an unusable certificate from another load balancer",
+			"name", name, "err", err)
+		return nil
+	}
+	return c
 }
 
 func syncAssociatedData(from, to node.ID) string { return "list" + from.String() + to.String() }

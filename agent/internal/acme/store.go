@@ -2,15 +2,46 @@ package acme
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
+	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/renameio/v2"
 )
+
+// The store has these files:
+//
+//	ca/HOST-HASH/NAME.json   the certificate from one CA, and the attempts when it was last used
+//	NAME.json                the record at the configured CA, with the fallback certificate if there
+//	                         is one; 3817d67 uses only this file, so a downgrade keeps working
+//	secret                   see loadLocalSecret
+//	files.json               see rememberFiles
+const (
+	secretFile = "secret"
+	filesFile  = "files.json"
+)
+
+// caFile returns the file for name at the CA with the given directory URL.
+func caFile(directory, name string) string {
+	sum := sha256.Sum256([]byte(directory))
+	return fmt.Sprintf("ca/%.100s-%x/%s.json", url.PathEscape(caHost(directory)), sum[:6], name)
+}
+
+func caHost(directory string) string {
+	if u, err := url.Parse(directory); err == nil {
+		return u.Host
+	}
+	return ""
+}
 
 // storedRecord is a record on disk. It is a single file, so that key and chain always match.
 type storedRecord struct {
@@ -20,103 +51,189 @@ type storedRecord struct {
 	Certificate *pemBundle    `json:"certificate,omitempty"`
 }
 
-// load reads the record for name. An unreadable record counts as missing, since a peer or the CA
-// can replace it.
-func (m *Manager) load(name, directory string) *record {
-	text, err := m.read(name + ".json")
-	if err == nil {
-		var r *record
-		if r, err = parseStoredRecord(text, name, directory); err == nil {
-			return r
-		}
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		m.cfg.Log.Warn("ignoring an unreadable certificate in state_dir", "name", name, "err", err)
-	}
-	return &record{}
+// currentAttempts returns the attempts. A clock that was set back does not extend their backoff.
+func (k storedRecord) currentAttempts() orderAttempts {
+	now := time.Now()
+	return k.Attempts.rebase(later(now, k.Written), now)
 }
 
-func parseStoredRecord(text []byte, name, directory string) (_ *record, err error) {
-	var k storedRecord
-	if err := json.Unmarshal(text, &k); err != nil {
-		return nil, err
+// load returns the record for name at the given CA. If it needs a fallback, a certificate from
+// findFile has priority over a stored one from another CA. m.mu must be held.
+func (m *Manager) load(name, directory string, findFile func(name string) *certificate) *record {
+	last, lastCert := m.readRecord(name+".json", name)
+	if lastCert != nil && !lastCert.isFile() {
+		m.archive(name, lastCert)
 	}
-	var r record
-	if now := time.Now(); k.Directory == directory {
-		// A clock that was set back must not extend the backoff.
-		r.attempts = k.Attempts.rebase(later(now, k.Written), now)
+	own, ownCert := m.readRecord(caFile(directory, name), name)
+	if last.Directory == directory {
+		own = last
+	} else if last.Directory != "" { // keep the backoff at the previous CA
+		file := caFile(last.Directory, name)
+		_, c := m.readRecord(file, name)
+		m.unsaved[file] = encodeRecord(last.Directory, last.currentAttempts(), c)
 	}
-	if k.Certificate != nil {
-		r.cert, err = k.Certificate.parse(name)
+	r := &record{cert: ownCert, attempts: own.currentAttempts()}
+	if r.needsFallback() {
+		if r.fallback = findFile(name); r.fallback == nil && lastCert != nil && lastCert.Directory != directory {
+			r.fallback = lastCert
+		}
 	}
-	return &r, err
+	if c := r.fallbackOrCert(); c != nil && (lastCert == nil || c.version != lastCert.version || last.Directory != directory) {
+		m.queueRecord(name, r)
+	}
+	return r
+}
+
+// readRecord reads a file. An unreadable one counts as missing, since a peer or the CA can replace
+// it.
+func (m *Manager) readRecord(file, name string) (k storedRecord, c *certificate) {
+	text, err := m.read(file)
+	if err == nil {
+		k, c, err = parseStoredRecord(text, name)
+	}
+	if err == nil {
+		return k, c
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		m.cfg.Log.Warn("ignoring an unreadable certificate in state_dir", "file", file, "err", err)
+	}
+	return storedRecord{}, nil
+}
+
+func parseStoredRecord(text []byte, name string) (k storedRecord, c *certificate, err error) {
+	if err = json.Unmarshal(text, &k); err == nil && k.Certificate != nil {
+		c, err = k.Certificate.parse(name)
+	}
+	return k, c, err
+}
+
+// archive queues c for the directory of its CA, unless that has the same or a newer certificate.
+func (m *Manager) archive(name string, c *certificate) {
+	if _, old := m.readRecord(caFile(c.Directory, name), name); old == nil || c.version.compare(old.version, c.Directory) > 0 {
+		m.queueCertificate(name, c)
+	}
+}
+
+func encodeRecord(directory string, t orderAttempts, c *certificate) []byte {
+	k := storedRecord{Directory: directory, Written: time.Now(), Attempts: t}
+	if c != nil {
+		k.Certificate = &c.pemBundle
+	}
+	text, _ := json.MarshalIndent(k, "", "\t") // fails only for years that rebase excludes
+	return text
+}
+
+// queueRecord adds a record to m.unsaved. m.mu must be held.
+func (m *Manager) queueRecord(name string, r *record) {
+	m.unsaved[name+".json"] = encodeRecord(m.settings.Load().Directory, r.attempts, r.fallbackOrCert())
+}
+
+// queueCertificate adds c to m.unsaved, and returns its file. m.mu must be held.
+func (m *Manager) queueCertificate(name string, c *certificate) string {
+	file := caFile(c.Directory, name)
+	m.unsaved[file] = encodeRecord(c.Directory, orderAttempts{}, c)
+	return file
+}
+
+// queueAll adds everything in memory to m.unsaved. m.mu must be held.
+func (m *Manager) queueAll() {
+	if m.localSecret != nil {
+		m.unsaved[secretFile] = m.localSecret
+	}
+	if files := m.settings.Load().Files; len(files) > 0 {
+		m.unsaved[filesFile] = encodeFiles(files)
+	}
+	for name, r := range m.records {
+		if m.queueRecord(name, r); r.cert != nil {
+			m.queueCertificate(name, r.cert)
+		}
+	}
 }
 
 // save writes a record to disk. m.mu must be held.
 func (m *Manager) save(name string, r *record) {
-	k := storedRecord{Directory: m.settings.Load().Directory, Written: time.Now(), Attempts: r.attempts}
-	if r.cert != nil {
-		k.Certificate = &r.cert.pemBundle
-	}
-	text, err := json.MarshalIndent(k, "", "\t")
-	if err == nil {
-		err = m.write(name+".json", text)
-	}
-	r.saveErr = err
+	m.queueRecord(name, r)
+	m.write(name + ".json")
 }
 
-// FlushUnsaved retries failed saves.
+// flushBudget limits how long one flush delays a start, reload or upgrade with many names.
+const flushBudget = 500 * time.Millisecond
+
+// flush writes unsaved files until one fails or flushBudget is spent. m.mu must be held.
+func (m *Manager) flush() {
+	// A file that leads to a certificate is replaced only once the certificate's own is written.
+	rank := func(file string) int {
+		switch {
+		case file == secretFile:
+			return 0
+		case strings.HasPrefix(file, "ca/"):
+			return 1
+		case file != filesFile:
+			return 2
+		}
+		return 3
+	}
+	start := time.Now()
+	for _, file := range slices.SortedFunc(maps.Keys(m.unsaved), func(a, b string) int { return rank(a) - rank(b) }) {
+		if !m.write(file) || time.Since(start) > flushBudget {
+			return
+		}
+	}
+}
+
+// FlushUnsaved writes the files that are not on disk yet. It must be called regularly.
 func (m *Manager) FlushUnsaved() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for name, r := range m.records {
-		if r.saveErr != nil {
-			if m.save(name, r); r.saveErr != nil {
-				return
-			}
-		}
-	}
+	m.flush()
 }
 
 // SaveAll rewrites all files after the directory was removed.
 func (m *Manager) SaveAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.localSecret != nil {
-		_ = m.write("secret", m.localSecret) // saving the records reports disk errors
-	}
-	for name, r := range m.records {
-		m.save(name, r)
-	}
+	m.queueAll()
+	m.flush()
 }
 
 // loadLocalSecret loads or creates the secret to use if none is configured. m.mu must be held.
 func (m *Manager) loadLocalSecret() []byte {
 	if m.localSecret == nil {
-		if m.localSecret, _ = m.read("secret"); len(m.localSecret) < 32 {
+		if m.localSecret, _ = m.read(secretFile); len(m.localSecret) < 32 {
 			m.localSecret = []byte(rand.Text() + rand.Text())
-			// On error the next start uses a new account. Saving records reports disk errors.
-			_ = m.write("secret", m.localSecret)
+			m.unsaved[secretFile] = m.localSecret
 		}
 	}
 	return m.localSecret
 }
 
+// read returns the contents of a file, whether or not they have reached the disk.
 func (m *Manager) read(file string) ([]byte, error) {
+	if text, ok := m.unsaved[file]; ok {
+		return text, nil
+	}
 	if m.cfg.Dir == "" {
 		return nil, fs.ErrNotExist
 	}
 	return os.ReadFile(filepath.Join(m.cfg.Dir, file))
 }
 
-func (m *Manager) write(file string, text []byte) error {
-	if m.cfg.Dir == "" {
-		return errors.New("state_dir is not available")
+// write moves a file from m.unsaved to the disk, and reports whether it succeeded.
+func (m *Manager) write(file string) bool {
+	switch path := filepath.Join(m.cfg.Dir, file); {
+	case m.handedOver:
+		return false // the files belong to the new process
+	case m.cfg.Dir == "":
+		m.saveErr = errors.New("state_dir is not available")
+	default:
+		if m.saveErr = os.MkdirAll(filepath.Dir(path), 0o700); m.saveErr == nil {
+			m.saveErr = renameio.WriteFile(path, m.unsaved[file], 0o600, renameio.WithTempDir(m.cfg.Dir))
+		}
 	}
-	if err := os.MkdirAll(m.cfg.Dir, 0o700); err != nil {
-		return err
+	if m.saveErr == nil {
+		delete(m.unsaved, file)
 	}
-	return renameio.WriteFile(filepath.Join(m.cfg.Dir, file), text, 0o600, renameio.WithTempDir(m.cfg.Dir))
+	return m.saveErr == nil
 }
 
 func later(a, b time.Time) time.Time {

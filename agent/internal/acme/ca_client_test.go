@@ -1,0 +1,120 @@
+package acme
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// startPebble runs pebble behind wrap. It returns a function that configures the node that answers
+// its challenges, and returns that node's client.
+func startPebble(t *testing.T, eabKey []byte, wrap func(pebble http.Handler) http.HandlerFunc) func(Settings) certAuthority {
+	m := New(Config{Log: slog.New(slog.DiscardHandler)})
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, m.Challenge(site, path.Base(r.URL.Path)))
+	}))
+	t.Cleanup(web.Close)
+	pebble, _, names, err := newPebble("127.0.0.1", web.Listener.Addr().(*net.TCPAddr).Port, base64.RawURLEncoding.EncodeToString(eabKey))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { names.Close() })
+	server := httptest.NewTLSServer(wrap(pebble))
+	t.Cleanup(server.Close)
+	return func(s Settings) certAuthority {
+		// The library caches directories by URL, and ports are reused.
+		s.Names, s.Directory, s.Roots = []string{site}, server.URL+"/dir?"+t.Name(), x509.NewCertPool()
+		s.Roots.AddCert(server.Certificate())
+		m.Configure(s)
+		return m.settings.Load().authority
+	}
+}
+
+func TestExternalAccountBinding(t *testing.T) {
+	t.Parallel()
+	key := []byte("\xff\xfe a key with bytes that base64url encodes differently")
+	configure := startPebble(t, key, func(pebble http.Handler) http.HandlerFunc { return pebble.ServeHTTP })
+	for _, c := range []struct {
+		when, id string
+		key      []byte
+		ok       bool
+	}{
+		{"without credentials", "", nil, false},
+		{"with a wrong ID", "other", key, false},
+		{"with a wrong key", "kid", key[1:], false},
+		{"with the credentials", "kid", key, true},
+		{"with an account and revoked credentials", "other", key, true},
+	} {
+		_, f := configure(Settings{EABKeyID: c.id, EABKey: c.key}).order(t.Context(), site, nil, new(atomic.Pointer[placedOrder]))
+		if (f == nil) != c.ok || f != nil && (f.ordered || !strings.Contains(f.remedy, "acme.eab_key_id")) {
+			t.Errorf("%s: %+v", c.when, f)
+		}
+	}
+}
+
+func TestOrderResumesAfterEveryStep(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"authZ", "chalZ", "finalize-order", "certZ"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			var orders atomic.Int32
+			ca := startPebble(t, nil, func(pebble http.Handler) http.HandlerFunc {
+				return func(w http.ResponseWriter, r *http.Request) {
+					if isOrder(r) {
+						orders.Add(1)
+					}
+					if ctx.Err() == nil && strings.HasPrefix(r.URL.Path, "/"+step+"/") {
+						pebble.ServeHTTP(httptest.NewRecorder(), r)
+						interrupt()
+						panic(http.ErrAbortHandler)
+					}
+					pebble.ServeHTTP(w, r)
+				}
+			})(Settings{})
+			var placed atomic.Pointer[placedOrder]
+			if _, f := ca.order(ctx, site, nil, &placed); f == nil || ctx.Err() == nil {
+				t.Fatalf("the order was not interrupted: %+v", f)
+			}
+			text, f := ca.order(t.Context(), site, nil, &placed)
+			if _, err := (pemBundle{PEM: text}).parse(site); f != nil || err != nil || orders.Load() != 1 {
+				t.Errorf("%d orders, %+v, %v", orders.Load(), f, err)
+			}
+		})
+	}
+}
+
+func TestOverloadedCAGetsOneRequest(t *testing.T) {
+	t.Parallel()
+	var refused atomic.Int32
+	ca := startPebble(t, nil, func(pebble http.Handler) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/dir" || r.Method == http.MethodHead {
+				pebble.ServeHTTP(w, r)
+				return
+			}
+			refused.Add(1)
+			w.Header().Set("Retry-After", "3600")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})(Settings{})
+	_, f := ca.order(t.Context(), site, nil, new(atomic.Pointer[placedOrder]))
+	if f == nil || f.limit != limitOnAll || f.retryAfter != time.Hour || refused.Load() != 1 || !strings.Contains(f.cause, "503") {
+		t.Errorf("%d requests, %+v", refused.Load(), f)
+	}
+	c, _ := pemBundle{PEM: issue(site, time.Now())}.parse(site)
+	if window, err := ca.renewalInfo(t.Context(), c.pair.Leaf); window.pause != time.Hour || refused.Load() != 2 {
+		t.Errorf("renewal info: %+v, %v", window, err)
+	}
+}
