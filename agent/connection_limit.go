@@ -27,18 +27,19 @@ const (
 	minConnLimit        = 64        // allowed regardless of free memory
 )
 
-// connLimiter derives the proxy's connection limit from the process's file descriptor and memory
-// limits. See [proxy.Room].
+// connLimiter derives the proxy's connection limit and HTTP/2 memory budget from the process's file
+// descriptor and memory limits. See [proxy.Room].
 type connLimiter struct {
 	component.Base
 	agent *Agent
 
-	memoryLimit   uint64 // in bytes
-	delayedConns  int64
-	lastForcedGC  time.Time
-	gcCycle       uint64 // GC cycle count at the last update
-	connsAtLastGC int    // connections included in that cycle's heap size
-	prevConns     int    // open connections at the last update
+	memoryLimit    uint64 // in bytes
+	delayedConns   int64
+	delayedStreams int64
+	lastForcedGC   time.Time
+	gcCycle        uint64 // GC cycle count at the last update
+	connsAtLastGC  int    // connections included in that cycle's heap size
+	prevConns      int    // open connections at the last update
 }
 
 // newConnLimiter returns a no-op if the agent is embedded, since its share of resources is unknown.
@@ -72,8 +73,10 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	if self := r.agent.self.Load(); self != nil && self.Stats.MemTotal > 0 {
 		r.setMemoryLimit(self.Stats.MemTotal)
 		size.Conns = r.maxConns(open)
+		size.StreamMemory = int64(r.memoryLimit / 8 * 3) // below the half at which connections wait
 	}
 	r.agent.handler.SetRoom(size)
+	r.reportDelayedStreams(now)
 	if delayed == r.delayedConns {
 		return
 	}
@@ -85,6 +88,17 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
 		"client connections were delayed or rejected because the agent is limited to "+limit,
 		"raise "+setting+", or set connections_per_address if a few clients hold most connections", now)
+}
+
+func (r *connLimiter) reportDelayedStreams(now time.Time) {
+	delayed := r.agent.handler.DelayedStreams()
+	if delayed == r.delayedStreams {
+		return
+	}
+	r.delayedStreams = delayed
+	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
+		fmt.Sprintf("HTTP/2 requests were delayed or refused because the agent is limited to %d MiB of memory", r.memoryLimit>>20),
+		"raise MemoryMax or the container's limit", now)
 }
 
 // setMemoryLimit sets the runtime's soft limit well below the kernel's hard limit, which also

@@ -108,6 +108,7 @@ func (x *exchange) SetWriteBlocked(yes bool) {
 	if at := &x.at; at.x != nil && !at.ended {
 		x.updateNow()
 		at.clientBlocked = yes
+		x.timeouts.clientWrite.set(yes, x.now)
 		at.reportActivity()
 	}
 }

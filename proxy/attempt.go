@@ -132,6 +132,7 @@ func (x *exchange) runAttempt(d *decision) error {
 	}
 	at.respondedAt = x.updateNow()
 	at.classifyResponse()
+	at.holdConnToAgent()
 	if x.res.Status != 101 {
 		at.recordLoad()
 	}
@@ -157,6 +158,7 @@ func (at *attempt) roundTrip() error {
 		if err != nil {
 			return err
 		}
+		at.holdConn()
 		if err = at.sendAndReadHead(); err == nil {
 			at.conn.RecordResponse(at.sentAt, headers.ApplyKeepAlive(x.res))
 			return nil
@@ -233,7 +235,11 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
 	w := pool.ConnRequest{ProxyHeader: at.proxyHeader(tries), ServerName: strings.Clone(name), MayExceedReplay: !x.body.isComplete() && !x.isGRPC()}
-	w.NoRetry, w.Candidate = !x.canResend(), idle
+	w.NoRetry, w.Candidate, w.Client = !x.canResend(), idle, x.clientKey()
+	if at.dest.H2C {
+		w.SaveMemory = x.mustSaveMemory()
+		x.chargeH2CStream()
+	}
 	var m *pool.Conn
 	var err error
 	if busy != nil {

@@ -207,6 +207,8 @@ const (
 type Room struct {
 	Files int // the file descriptor limit of the process; 0: none
 	Conns int // connections that fit in memory; 0: no limit
+
+	StreamMemory int64 // bytes for all HTTP/2 streams and their buffers; 0: no limit
 }
 
 // Most returns the connection limit with the given number of requests in flight. A sixteenth of the
@@ -229,14 +231,21 @@ type connLimiter struct {
 	stuck      atomic.Bool  // slotWaitTimeout passed, and no connection has ended since
 	totalWaits atomic.Int64
 	servers    sync.Map // the set of accepting *Server
+	streams    h2.Budget
 
 	mu        sync.Mutex
 	freed     chan struct{} // closed when a connection ends; nil without waiters
 	lastSweep time.Time
 }
 
-// SetRoom sets the connection limit that all servers share. By default there is none.
-func (h *Handler) SetRoom(r Room) { h.connLimiter.limits.Store(&r) }
+// SetRoom sets the limits that all servers share. By default there are none.
+func (h *Handler) SetRoom(r Room) {
+	h.connLimiter.limits.Store(&r)
+	h.connLimiter.streams.SetLimit(r.StreamMemory)
+}
+
+// DelayedStreams returns how many HTTP/2 streams ever had to wait for Room.StreamMemory.
+func (h *Handler) DelayedStreams() int64 { return h.connLimiter.streams.Delayed() }
 
 // Crowd returns the open connections of all servers, and how many ever had to wait for a slot.
 func (h *Handler) Crowd() (open int, waited int64) {

@@ -150,6 +150,8 @@ func (x *exchange) resolveHedge(firstErr error) error {
 	moveValue(&x.at.attemptState, &t.at.attemptState)
 	x.res, t.res = t.res, x.res
 	x.at.x, x.chosen = x, t.chosen
+	x.at.holdConn()
+	x.at.holdConnToAgent()
 	x.outcome.Member, x.outcome.Self, x.outcome.Wait, x.outcome.Hedge = t.outcome.Member, t.outcome.Self,
 		t.outcome.Wait, hedgeWon
 	return nil

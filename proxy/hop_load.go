@@ -29,6 +29,7 @@ func (x *exchange) addLoadHeader() {
 	if o == nil {
 		return
 	}
+	x.addConnectionsHeader(o)
 	load := x.originLoad(o)
 	if _, current := x.req.Lookup(hop.HeaderKind); !current {
 		load = o.Meter.Load(x.now) // the front does not judge health
@@ -226,6 +227,7 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 	busy := r == failure.MembersRefused && string(x.res.Value(h1.BackhandRefused)) == hop.RefusedBusy
 	if busy && at.loadLimit <= 0 {
 		err.Cause = fmt.Errorf("%w: %w", err.Cause, failure.ErrMemberFull)
+		at.reclaimAtAgent()
 	}
 	at.discardBody()
 	x.updateNow()

@@ -15,7 +15,9 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/socket"
 )
 
@@ -31,7 +33,8 @@ type h2Conn struct {
 func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
 	t.info.proto = "HTTP/2.0"
 	c := &h2Conn{s: s, tracked: t}
-	c.engine = s.http2.NewConn(socket.NewNonblockingWriter(nc), c)
+	account := s.h.connLimiter.streams.Open(uint64(rate.KeyOf(t.client.Addr())))
+	c.engine = s.http2.NewConn(socket.NewNonblockingWriter(nc), c, account)
 	t.http2.Store(c.engine)
 	t.handoff = c
 }
@@ -85,6 +88,25 @@ func http2Limits(s *Site) h2.Limits {
 
 // HTTP2Faults yields Stats.BadHTTP2 for every reason, in a fixed order.
 func (s *Server) HTTP2Faults() iter.Seq2[string, uint64] { return s.http2.Faults }
+
+// mustSaveMemory reports whether the request is an HTTP/2 stream and the budget for those is in
+// demand. It should then prefer small buffers.
+func (x *exchange) mustSaveMemory() bool { return x.isHTTP2 && !x.h.connLimiter.streams.IsPlentiful() }
+
+// bulkBufferSize returns the size of the buffer for reading a long response.
+func (x *exchange) bulkBufferSize() int {
+	if x.mustSaveMemory() {
+		return 16 << 10
+	}
+	return bulkReadSize
+}
+
+// chargeH2CStream charges an HTTP/2 request for its stream to an h2c member.
+func (x *exchange) chargeH2CStream() {
+	if stream := x.h2.stream; stream != nil { // nil in a hedge
+		stream.SetHandlerMemory(h2c.StreamMemory)
+	}
+}
 
 // h2Downstream implements downstream for an HTTP/2 stream.
 type h2Downstream struct {

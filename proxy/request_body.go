@@ -242,6 +242,7 @@ func (x *exchange) startPump(m *pool.Conn) {
 func (b *requestBody) startDuplex(now time.Time) {
 	if b.isStreaming() {
 		b.pump.isDuplex.Store(true)
+		b.x.timeouts.clientRead.set(false, now)
 		b.x.timeouts.startPhase(now, b.x.site.ResponseIdle)
 	}
 }
@@ -398,12 +399,19 @@ func (p *bodyPump) read(space []byte) []byte {
 		space = space[:min(len(space), maxReplayBytes-b.buf.Len())]
 	}
 	p.readingClient.Store(true)
-	n, err := p.readClient(space, p.recordProgress())
+	now := p.recordProgress()
+	p.x.timeouts.clientRead.set(!p.isDuplex.Load(), now)
+	n, err := p.readClient(space, now)
+	p.x.timeouts.clientRead.set(false, now)
 	p.readingClient.Store(false)
 	if keep {
 		b.buf.Add(n)
 	}
 	b.recordRead(n, err)
+	if !b.isReplayable() {
+		b.buf.Release()
+		b.buf = nil
+	}
 	return space[:n]
 }
 

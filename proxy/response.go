@@ -181,7 +181,7 @@ func (x *exchange) relayBody() error {
 		}
 		m.ReleaseIfEmpty() // the buffer may have ended with framing
 		if bulkMode {
-			m.Reserve(bulkReadSize)
+			m.Reserve(x.bulkBufferSize())
 		}
 		bulkMode = false
 		if err := x.readMoreBody(); err != nil {

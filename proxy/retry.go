@@ -225,6 +225,7 @@ type unreachedMembers struct {
 	elapsed      time.Duration  // in all of these attempts
 	lastWasDown  bool           // the last member had failed its health check
 	originErr    *failure.Error // see hop.HeaderCause
+	reclaimed    bool           // see reclaimAtAgent
 }
 
 // recordUnreached updates x.unreached after a failed attempt.

@@ -38,6 +38,8 @@ type timeoutState struct {
 	resumedAt     time.Time // when this host resumed after a stall; zero: it had none
 
 	waker waker
+
+	clientRead, clientWrite clientWait
 }
 
 // waker interrupts a waiting exchange from another goroutine.

@@ -87,15 +87,13 @@ type Conn struct {
 	baseMaxStreams int // Limits.MaxStreams when the connection opened
 	maxStreams     int // the advertised limit; see adjustLimitForWebSocket
 
-	streams             streamList // streams that are open from the client's point of view
-	queuedStreams       []*Stream  // open streams whose handler has not started
-	runningHandlers     int        // includes handlers of closed streams
-	longLivedStreams    int        // running handlers that have called Stream.MarkLongLived
-	maxClientStreamID   uint32     // highest stream ID that the client has used
-	maxAcceptedID       uint32     // highest stream ID that was accepted
-	maxDroppedID        uint32     // highest ID that was closed while the client could still send
-	windowBudget        int        // unused part of maxWindowGrowth
-	pendingWindowUpdate int        // bytes not yet refunded to the connection window
+	streams           streamList // streams that are open from the client's point of view
+	queuedStreams     []*Stream  // open streams whose handler has not started
+	runningHandlers   int        // includes handlers of closed streams
+	longLivedStreams  int        // running handlers that have called Stream.MarkLongLived
+	maxClientStreamID uint32     // highest stream ID that the client has used
+	maxAcceptedID     uint32     // highest stream ID that was accepted
+	maxDroppedID      uint32     // highest ID that was closed while the client could still send
 
 	bytesReceived, usefulBytes int64 // all frames; only headers and bodies
 	resets                     int   // see countReset
@@ -107,14 +105,17 @@ type Conn struct {
 	timer        *time.Timer
 	timerAt      time.Time // when timer fires; zero if it is not running
 
+	memoryState
+	receiveWindowState
 	writeState
 	readState
 }
 
 // NewConn returns a connection on w, from which nothing has been read. The caller must call Serve.
-func (s *Server) NewConn(w Transport, h Handler) *Conn {
+func (s *Server) NewConn(w Transport, h Handler, a *Account) *Conn {
 	now := time.Now()
-	c := &Conn{server: s, wire: w, handler: h, windowBudget: maxWindowGrowth, idleSince: now, headersSince: now}
+	c := &Conn{server: s, wire: w, handler: h, idleSince: now, headersSince: now}
+	c.account, c.recvWindow, c.openedAt = a, initialWindow, now
 	c.decoder.maxSize, c.encoder.maxSize = maxTableSize, maxTableSize
 	c.sendWindow, c.initialSendWindow = initialWindow, initialWindow
 	c.baseMaxStreams = cmp.Or(h.Limits().MaxStreams, DefaultMaxStreams)
@@ -128,6 +129,7 @@ func (s *Server) NewConn(w Transport, h Handler) *Conn {
 func (c *Conn) Serve() error {
 	c.server.workers.addConn()
 	defer c.server.workers.removeConn()
+	defer c.account.close()
 	c.readLoop()
 	c.goroutines.Wait()
 	if c.connErr != nil {
@@ -156,7 +158,8 @@ func (c *Conn) GoAway() {
 func (c *Conn) OnlyLongLivedStreams() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.longLivedStreams > 0 && c.longLivedStreams == c.runningHandlers && c.state != stateGoAwaySent && !c.writing && c.writeBuf == nil
+	return c.longLivedStreams > 0 && c.longLivedStreams == c.runningHandlers && len(c.queuedStreams) == 0 &&
+		c.state != stateGoAwaySent && !c.writing && c.writeBuf == nil
 }
 
 // goAwayPingData is the PING payload that follows the first GOAWAY. Its acknowledgment proves that
@@ -272,6 +275,10 @@ func (c *Conn) checkTimeouts() {
 	if !c.headersSince.IsZero() && due(c.headersSince.Add(lim.HeaderTimeout)) {
 		c.fail(&connError{enhanceYourCalm, headersTimedOut, "timed out waiting for headers or the " +
 			"connection preface"})
+	}
+	if c.state < stateFailed && !c.throttledAt.IsZero() {
+		c.startStreams()
+		c.flushAsync()
 	}
 	if c.runningHandlers == 0 && due(c.idleSince.Add(lim.KeepAliveTimeout)) {
 		c.startGracefulShutdown()

@@ -3,6 +3,7 @@ package h2
 import (
 	"encoding/binary"
 	"fmt"
+	"time"
 )
 
 // queueServerPreface queues the initial SETTINGS and WINDOW_UPDATE frames.
@@ -19,13 +20,21 @@ func (c *Conn) queueServerPreface() {
 		set(settingEnableConnectProtocol, 1)
 	}
 	c.queueControlFrame(settingsFrame, 0, 0, p)
-	c.queueUint32Frame(windowUpdateFrame, 0, connWindow-initialWindow)
+	c.refillConnWindow()
+}
+
+// queueSetting queues a SETTINGS frame that changes one setting.
+func (c *Conn) queueSetting(id byte, value int) {
+	c.queueControlFrame(settingsFrame, 0, 0, binary.BigEndian.AppendUint32([]byte{0, id}, uint32(value)))
 }
 
 var errWindowSize = &connError{flowControlError, badFlowControl, "flow control window is too large"}
 
 func (c *Conn) processSettings(f *frame) *connError {
 	if f.flags&flagAck != 0 {
+		if c.roundTrip == 0 {
+			c.roundTrip = time.Since(c.openedAt)
+		}
 		return nil
 	}
 	before := c.initialSendWindow

@@ -2,6 +2,12 @@
 // to HTTP/1.1, so that one parser validates the requests of both versions. Sockets and TLS are
 // hidden behind [Transport].
 //
+// # Memory
+//
+// All connections share a [Budget]. A stream starts when the budget has space for it. Until then it
+// is queued, and its connection is throttled: SETTINGS shrink the initial stream window, so that
+// the client holds back the bodies of queued streams while running ones continue.
+//
 // # Concurrency
 //
 // One goroutine per connection reads. It processes all available frames, then starts their streams,

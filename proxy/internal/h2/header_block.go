@@ -1,7 +1,6 @@
 package h2
 
 import (
-	"slices"
 	"time"
 
 	"backhand/proxy/internal/socket"
@@ -85,18 +84,20 @@ func (c *Conn) processHeaderBlock(p []byte, lim *Limits) *connError {
 // that the server closed. They do not count against the client.
 func (c *Conn) markDropped(id uint32, window int) {
 	c.maxDroppedID = max(c.maxDroppedID, id)
-	c.usefulBytes += int64(min(window, connWindow) / 8)
+	c.usefulBytes += int64(min(max(window, 0)+c.throttledBytes(), maxConnWindow) / 8)
 }
 
 func (c *Conn) openStream(l *headerList, lim *Limits) {
 	s := streamPool.Get().(*Stream)
 	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.StallTimeout
 	s.changed.L = &c.mu
-	s.body.ended, s.body.maxBuffered, s.body.recvWindow = c.block.endsStream, initialWindow, initialWindow
+	s.body.ended, s.body.recvWindow = c.block.endsStream, initialWindow-c.throttledBytes()
 	// Larger headers grow the buffer, unless they are rejected first.
 	s.http1Headers = socket.NewBuffer(min(l.size, socket.DefaultBufferSize))
 	head, headerErr := s.appendHTTP1Request(s.http1Headers.Data(), l, s.body.ended, lim)
 	s.http1Headers.SetData(head)
+	s.headerSize = len(head)
+	s.updateMemory()
 	if s.headerErr = headerErr; headerErr != nil {
 		s.rejectRequest(s.headerErr)
 	}
@@ -126,21 +127,4 @@ func (c *Conn) processTrailers(l *headerList, lim *Limits) *connError {
 		s.receiveBody(nil, true)
 	}
 	return nil
-}
-
-// startStreams starts handlers for queued streams, up to the stream limit. Handlers of reset
-// streams count toward it, so resets gain a client no extra concurrency (Rapid Reset,
-// CVE-2023-44487), while a client that merely cancels requests has none rejected.
-func (c *Conn) startStreams() {
-	n := min(len(c.queuedStreams), c.maxStreams-c.runningHandlers)
-	if n == 0 {
-		return
-	}
-	c.runningHandlers += n
-	c.goroutines.Add(n)
-	for _, s := range c.queuedStreams[:n] {
-		s.started = true
-		c.server.workers.start(s)
-	}
-	c.queuedStreams = slices.Delete(c.queuedStreams, 0, n)
 }

@@ -80,30 +80,40 @@ func (c *client) Panicked(r any)  { c.panics <- r }
 func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		from, to := io.Pipe()
-		c := &client{t: t, to: to, serve: serve, panics: make(chan any, 1000)}
-		c.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
-		c.Framer = http2.NewFramer(&c.unsent, &c.wire.out)
-		c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(maxTableSize, nil)
-		c.SetMaxReadFrameSize(maxFrameSize)
-		c.conn = c.server.NewConn(c.wire, c)
-		var served sync.WaitGroup
-		served.Go(func() { _ = c.conn.Serve() })
-		defer func() {
-			_ = to.Close()
-			served.Wait()
-			if len(c.panics) > 0 {
-				t.Errorf("a panic: %v", <-c.panics)
-			}
-			if n := c.conn; n.runningHandlers+n.longLivedStreams+len(n.streams)+len(n.queuedStreams)+len(n.waitingWriters) != 0 || n.windowBudget != maxWindowGrowth {
-				t.Errorf("at the end %d streams run, %d are open, and %d bytes are spare", n.runningHandlers, len(n.streams), n.windowBudget)
-			}
-		}()
-		c.unsent.WriteString(Preface)
-		_ = c.WriteSettings()
+		c := connect(t, new(Budget).Open(0), serve)
 		c.wants("SETTINGS, 0 WINDOW 16711681, SETTINGS")
 		test(c)
 	})
+}
+
+// connect opens a connection that lasts until the end of the test, and writes the client preface.
+func connect(t *testing.T, a *Account, serve func(*Stream)) *client {
+	from, to := io.Pipe()
+	c := &client{t: t, to: to, serve: serve, panics: make(chan any, 1000)}
+	c.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
+	c.Framer = http2.NewFramer(&c.unsent, &c.wire.out)
+	c.AllowIllegalWrites, c.ReadMetaHeaders = true, hpack.NewDecoder(maxTableSize, nil)
+	c.SetMaxReadFrameSize(maxFrameSize)
+	c.conn = c.server.NewConn(c.wire, c, a)
+	var served sync.WaitGroup
+	served.Go(func() { _ = c.conn.Serve() })
+	t.Cleanup(func() {
+		_ = to.Close()
+		served.Wait()
+		if len(c.panics) > 0 {
+			t.Errorf("a panic: %v", <-c.panics)
+		}
+		n := c.conn
+		if n.runningHandlers+n.runningUploads+n.longLivedStreams+len(n.streams)+len(n.queuedStreams)+len(n.waitingWriters) != 0 {
+			t.Errorf("at the end %d streams run and %d are open", n.runningHandlers, len(n.streams))
+		}
+		if n.windowGrowth != 0 || n.runningMemory != 0 || n.queuedMemory != 0 {
+			t.Errorf("still charged: %d for windows, %d running, %d queued", n.windowGrowth, n.runningMemory, n.queuedMemory)
+		}
+	})
+	c.unsent.WriteString(Preface)
+	_ = c.WriteSettings()
+	return c
 }
 
 // hears sends what was written, and returns what has come when all is quiet.

@@ -9,19 +9,11 @@ import (
 // DefaultMaxStreams is the default of Limits.MaxStreams.
 const DefaultMaxStreams = 250
 
-// Memory limits per connection, in bytes.
-//
-// Unread request bodies are bounded by the stream windows: Limits.MaxStreams × initialWindow +
-// maxWindowGrowth. The connection window reopens as data arrives, so stalled streams block no
-// others.
+// Memory limits per connection, in bytes. See also Budget and the window sizes.
 const (
-	maxFrameSize    = 16 << 10  // frame payload, in both directions
-	maxTableSize    = 4 << 10   // HPACK dynamic table, in both directions
-	initialWindow   = 1<<16 - 1 // the protocol's default stream window
-	maxStreamWindow = 1 << 20   // a stream's window grows to this while its body is read
-	maxWindowGrowth = 4 << 20   // total growth of all stream windows
-	connWindow      = 16 << 20
-	maxQueuedBytes  = 128 << 10 // waiting to be written; as much again may be in a write
+	maxFrameSize   = 16 << 10  // frame payload, in both directions
+	maxTableSize   = 4 << 10   // HPACK dynamic table, in both directions
+	maxQueuedBytes = 128 << 10 // waiting to be written; as much again may be in a write
 )
 
 // Flood limits per connection.
@@ -40,7 +32,7 @@ type Limits struct {
 	HeaderLimits     *h1.Limits    // header limits; nil selects the defaults
 	HeaderTimeout    time.Duration // timeout for the preface and for each header block
 	KeepAliveTimeout time.Duration // timeout for a connection without streams
-	StallTimeout     time.Duration // timeout for a closed flow control window
+	StallTimeout     time.Duration // timeout for a closed flow control window, and for memory
 	WebSocket        bool          // offer WebSockets (RFC 8441)
 }
 

@@ -21,9 +21,10 @@ type requestBody struct {
 	err             *h1.Error
 	trailers        []h1.Field
 
-	maxBuffered  int // current size of the flow control window
-	recvWindow   int // bytes the client may send before the next WINDOW_UPDATE
-	readDeadline deadline
+	windowGrowth    int // see Stream.windowSize
+	windowUpdatedAt time.Time
+	recvWindow      int // bytes the client may send before the next WINDOW_UPDATE
+	readDeadline    deadline
 }
 
 func (b *requestBody) write(p []byte) {
@@ -53,6 +54,14 @@ func (b *requestBody) read(p []byte) {
 	}
 }
 
+// memory estimates the size of the chunks.
+func (b *requestBody) memory() int {
+	if len(b.chunks) == 0 {
+		return 0
+	}
+	return b.buffered + len(b.chunks[len(b.chunks)-1].Space())
+}
+
 func (b *requestBody) release() {
 	for _, part := range b.chunks {
 		part.Release()
@@ -65,10 +74,8 @@ func (c *Conn) processData(f *frame) *connError {
 	if err != nil {
 		return err
 	}
-	if c.pendingWindowUpdate += len(f.payload); c.pendingWindowUpdate >= connWindow/8 {
-		c.queueUint32Frame(windowUpdateFrame, 0, uint32(c.pendingWindowUpdate))
-		c.pendingWindowUpdate = 0
-	}
+	c.recvWindow -= len(f.payload)
+	c.refillConnWindow()
 	switch s := c.streams.get(f.streamID); {
 	case s == nil && f.streamID <= c.maxDroppedID:
 	case s == nil:
@@ -77,7 +84,7 @@ func (c *Conn) processData(f *frame) *connError {
 		c.markDropped(f.streamID, 0)
 	case s.body.ended:
 		s.resetForClientError(streamClosed, badProtocol)
-	case len(f.payload) > s.body.recvWindow:
+	case len(f.payload) > max(s.body.recvWindow+c.throttledBytes(), 0):
 		s.resetForClientError(flowControlError, badFlowControl)
 	case s.contentLength == 0 && len(p) > 0: // the handler would not read it and notice
 		s.resetForClientError(protocolError, badRequest)
@@ -102,27 +109,11 @@ func (s *Stream) receiveBody(p []byte, last bool) {
 		b.write(p)
 	}
 	if last && b.discarding { // curl 7 notices its own END_STREAM only when another frame arrives
-		s.c.pendingWindowUpdate--
-		s.c.queueUint32Frame(windowUpdateFrame, 0, 1)
+		s.c.growConnWindow(1)
 	}
+	s.updateMemory()
 	s.closeIfEnded()
 	s.changed.Broadcast()
-}
-
-// updateRecvWindow sends WINDOW_UPDATE if enough of the body was consumed, and reports whether it
-// did. With grow it also enlarges the window, which limits the throughput per round trip.
-func (s *Stream) updateRecvWindow(grow bool) bool {
-	b, c := &s.body, s.c
-	if b.ended || b.discarding || b.err != nil || b.maxBuffered-b.buffered-b.recvWindow < b.maxBuffered/4 {
-		return false
-	}
-	if grow {
-		more := min(3*b.maxBuffered, maxStreamWindow-b.maxBuffered, c.windowBudget/4)
-		b.maxBuffered, c.windowBudget = b.maxBuffered+more, c.windowBudget-more
-	}
-	c.queueUint32Frame(windowUpdateFrame, s.id, uint32(b.maxBuffered-b.buffered-b.recvWindow))
-	b.recvWindow = b.maxBuffered - b.buffered
-	return true
 }
 
 // Read reads the request body, returning io.EOF with the last bytes if possible. A body that
@@ -156,7 +147,9 @@ func (s *Stream) Read(p []byte) (int, error) {
 }
 
 func (s *Stream) readBuffered(p []byte) (int, error) {
-	if s.body.read(p); s.body.ended && s.body.buffered == 0 {
+	s.body.read(p)
+	s.updateMemory()
+	if s.body.ended && s.body.buffered == 0 {
 		return len(p), io.EOF
 	}
 	if s.updateRecvWindow(true) {
@@ -179,9 +172,8 @@ func (s *Stream) DiscardBody(n int) bool {
 	if b.discarding, b.tooLargeToDrain = true, s.contentLength-b.received > int64(n); !b.tooLargeToDrain {
 		b.recvWindow += n
 		s.c.queueUint32Frame(windowUpdateFrame, s.id, uint32(n))
-		if missing := n - (connWindow - s.c.pendingWindowUpdate); missing > 0 {
-			s.c.pendingWindowUpdate -= missing
-			s.c.queueUint32Frame(windowUpdateFrame, 0, uint32(missing))
+		if missing := n - s.c.recvWindow; missing > 0 {
+			s.c.growConnWindow(missing)
 		}
 	}
 	return true

@@ -51,6 +51,7 @@ type requestInfo struct {
 	urgency         uint8 // RFC 9218; 0 is the most urgent
 	expectsContinue bool  // the client waits for 100 Continue before it sends the body
 	isWebSocket     bool  // DATA frames carry tunnel data instead of a body
+	isGRPC          bool
 }
 
 // pseudoHeaders holds a request's pseudo-headers. Absent ones are "".
@@ -198,6 +199,9 @@ func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerF
 			if r.isWebSocket {
 				continue
 			}
+		case "content-type":
+			r.isGRPC = strings.HasPrefix(f.value, "application/grpc") ||
+				strings.HasPrefix(f.value, "application/connect+")
 		case "trailer":
 			trailers = true
 		case "expect":

@@ -93,8 +93,12 @@ func (s *Stream) Write(p []byte) error {
 		c.writeBuf.SetData(append(appendFrameHeader(b, n, dataFrame, 0, s.id), p[:n]...))
 		p = p[n:]
 		s.sendWindow, c.sendWindow, c.bodyBytesSent = s.sendWindow-int64(n), c.sendWindow-int64(n), c.bodyBytesSent+int64(n)
-		if written += n; written >= maxFrameSize { // tiny window updates do not restart the timeout
+		// Tiny window updates do not restart the timeout.
+		if written += n; written >= maxFrameSize || len(p) == 0 {
 			st, written = stallSnapshot{}, 0
+			if !s.blockedSince.IsZero() {
+				s.blockedSince, c.lastProgress = time.Time{}, time.Now()
+			}
 		}
 	}
 	return nil
@@ -191,6 +195,9 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 	c := s.c
 	c.waitingWriters = append(c.waitingWriters, s)
 	defer func() { c.waitingWriters = removeStream(c.waitingWriters, s) }()
+	if s.writingData && s.blockedSince.IsZero() {
+		s.blockedSince = time.Now()
+	}
 	if s.observer != nil {
 		s.observer.SetWriteBlocked(true)
 		defer s.observer.SetWriteBlocked(false)
@@ -215,6 +222,17 @@ func (s *Stream) awaitWriteTurn(st *stallSnapshot) error {
 		c.flushAsync()
 	}
 	return s.err
+}
+
+// StalledSince returns since when the client has accepted no response data, or the zero time if the
+// stream is not waiting for it. Waiting behind other streams that make progress does not count.
+func (s *Stream) StalledSince() time.Time {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	if !s.blockedSince.IsZero() && s.sendWindow > 0 && s.c.lastProgress.After(s.blockedSince) {
+		return s.c.lastProgress
+	}
+	return s.blockedSince
 }
 
 // mayKeepWaiting reports whether a stalled stream gets another timeout period. It does if the

@@ -25,7 +25,14 @@ type Stream struct {
 	err     error     // non-nil once the stream is aborted
 	onAbort func()    // see OnAbort
 
+	memory        int // as charged; see updateMemory
+	headerSize    int
+	handlerMemory int // see SetHandlerMemory
+
 	started       bool
+	delayed       bool // it has had to wait for memory
+	isUpload      bool // counted in c.runningUploads
+	done          bool // the handler has returned, or will never start
 	malformed     bool // the request is malformed; reset the stream after the error response
 	headersSent   bool
 	responseEnded bool
@@ -37,6 +44,7 @@ type Stream struct {
 	lastFrameOffset int   // offset of the stream's last frame in c.writeBuf
 	lastFrameFlush  int   // lastFrameOffset is valid while c.flushCount equals this
 	stallTimeout    time.Duration
+	blockedSince    time.Time // see StalledSince
 	writeDeadline   deadline
 	observer        socket.WriteObserver
 }
@@ -80,6 +88,14 @@ func (s *Stream) Reset(code ErrCode) {
 	defer s.c.mu.Unlock()
 	s.reset(code, errReset)
 	s.c.flush()
+}
+
+// Interrupt is like Reset with Cancel, but never writes or yields, so the caller may hold locks.
+func (s *Stream) Interrupt() {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.reset(Cancel, errReset)
+	s.c.flushAsync()
 }
 
 var (
@@ -130,12 +146,13 @@ func (s *Stream) abort(err error) {
 	c := s.c
 	s.err = err
 	c.streams.remove(s.id)
-	c.windowBudget += s.body.maxBuffered - initialWindow
 	s.body.release()
 	if !s.started {
 		c.queuedStreams = removeStream(c.queuedStreams, s)
 		s.http1Headers.Release()
+		s.done = true
 	}
+	s.addWindowGrowth(-s.body.windowGrowth)
 	s.changed.Broadcast()
 	if s.onAbort != nil {
 		s.onAbort()
@@ -194,6 +211,11 @@ func (s *Stream) handlerDone() {
 	if s.longLived {
 		c.longLivedStreams--
 	}
+	if s.isUpload {
+		c.runningUploads--
+	}
+	s.done = true
+	s.updateMemory()
 	c.runningHandlers--
 	if c.startStreams(); c.runningHandlers == 0 {
 		c.idleSince = time.Now()

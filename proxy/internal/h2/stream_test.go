@@ -105,7 +105,7 @@ func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
 		_, _ = io.CopyN(io.Discard, s, 100<<10) // so that its window grows
 		untilGone(s)
 	}, func(c *client) {
-		windows := map[uint32]int{0: connWindow}
+		windows := map[uint32]int{0: maxConnWindow}
 		upload := func(id uint32, most int) (sent int) {
 			c.post(id)
 			for windows[id] = initialWindow; ; {

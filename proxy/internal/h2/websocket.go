@@ -1,9 +1,6 @@
 package h2
 
-import (
-	"encoding/binary"
-	"time"
-)
+import "time"
 
 // adjustLimitForWebSocket keeps WebSockets from using up the streams that page loads need. The
 // first one doubles the connection's limit. Once WebSockets exceed their half, the client is asked
@@ -11,8 +8,7 @@ import (
 func (c *Conn) adjustLimitForWebSocket() {
 	if c.maxStreams == c.baseMaxStreams {
 		c.maxStreams *= 2
-		setting := binary.BigEndian.AppendUint32([]byte{0, settingMaxConcurrentStreams}, uint32(c.maxStreams))
-		c.queueControlFrame(settingsFrame, 0, 0, setting)
+		c.queueSetting(settingMaxConcurrentStreams, c.maxStreams)
 	}
 	open := 0
 	for _, n := range c.streams {

@@ -3,6 +3,7 @@ package h2
 import (
 	"encoding/binary"
 	"runtime"
+	"time"
 
 	"backhand/proxy/internal/socket"
 )
@@ -20,6 +21,7 @@ type writeState struct {
 	initialSendWindow int64 // the client's SETTINGS_INITIAL_WINDOW_SIZE
 	bodyBytesSent     int64
 	waitingWriters    []*Stream // in arrival order
+	lastProgress      time.Time // when a waiting stream last sent a full frame or the rest of a write
 }
 
 func (o *writeState) queuedBytes() int {

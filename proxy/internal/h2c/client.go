@@ -25,7 +25,11 @@ import (
 const (
 	maxHeaderBytes = 1 << 20   // as HTTP/2 counts them; the parser applies the site's limits
 	streamWindow   = 256 << 10 // unread bytes per stream
+	smallWindow    = 32 << 10  // with pool.ConnRequest.SaveMemory
 )
+
+// StreamMemory estimates the goroutines and buffers of a stream with a small window, in bytes.
+const StreamMemory = 32<<10 + smallWindow
 
 // Timeouts of a connection. It sends no PINGs: net/http never stops their timer, which keeps a
 // closed connection in memory. TCP detects a host that is gone (pool.Pool.Watch), and a request
@@ -73,6 +77,7 @@ func (h *Client) isolatesUploads() bool {
 type clientConn struct {
 	*http.ClientConn
 	client        *Client
+	smallWindows  bool
 	totalStreams  atomic.Int64
 	activeStreams atomic.Int64
 	retired       atomic.Bool       // close it when its last stream ends
@@ -103,7 +108,7 @@ func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 	ctx, cancel := context.WithTimeoutCause(ctx, limit+s.QueueTimeout, pool.ErrQueueFull)
 	defer cancel()
 	for {
-		st, dialing, mine := h.streamOrDial(s)
+		st, dialing, mine := h.streamOrDial(s, w.SaveMemory)
 		if st != nil {
 			return st, made, nil
 		}
@@ -125,7 +130,7 @@ func (h *Client) Open(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 }
 
 // streamOrDial returns a stream or else the pending dial. mine reports that this call started it.
-func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDial, mine bool) {
+func (h *Client) streamOrDial(s *pool.Settings, smallWindow bool) (st *Stream, dialing *pendingDial, mine bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.now()
@@ -136,6 +141,9 @@ func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDia
 	}
 	h.prune()
 	for _, c := range h.conns { // prefer the first, so that the last ones become idle
+		if c.smallWindows != smallWindow {
+			continue
+		}
 		if st := c.tryNewStream(); st != nil {
 			return st, nil, false
 		}
@@ -144,14 +152,14 @@ func (h *Client) streamOrDial(s *pool.Settings) (st *Stream, dialing *pendingDia
 		mine = true
 		ctx, cancel := context.WithCancel(context.Background())
 		h.dialing = &pendingDial{started: time.Now(), cancel: cancel, done: make(chan struct{})}
-		go h.dialShared(ctx, s, h.dialing)
+		go h.dialShared(ctx, s, h.dialing, smallWindow)
 	}
 	return nil, h.dialing, mine
 }
 
-func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDial) {
+func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDial, smallWindows bool) {
 	defer d.cancel()
-	c, err := h.dial(ctx, s, &pool.ConnRequest{LastResortTimeout: settingsTimeout}, false)
+	c, err := h.dial(ctx, s, &pool.ConnRequest{LastResortTimeout: settingsTimeout, SaveMemory: smallWindows}, false)
 	h.mu.Lock()
 	h.dialing, d.err = nil, err
 	if err == nil {
@@ -189,6 +197,9 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 	if singleUse {
 		t.IdleConnTimeout = singleUseIdleTimeout
 	}
+	if w.SaveMemory {
+		t.HTTP2.MaxReceiveBufferPerStream = smallWindow
+	}
 	t.Protocols.SetUnencryptedHTTP2(true)
 	cc, err := t.NewClientConn(limited, "http", headers.Authority(h.pool.Addr))
 	if err == nil {
@@ -196,7 +207,7 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 			err = cc.Reserve()
 		}
 		if err = cmp.Or(settled.wait(limited), err); err == nil {
-			c := &clientConn{ClientConn: cc, client: h, resolvedAddr: h.pool.ResolvedAddrOf(nc, h.now())}
+			c := &clientConn{ClientConn: cc, client: h, smallWindows: w.SaveMemory, resolvedAddr: h.pool.ResolvedAddrOf(nc, h.now())}
 			h.pool.WatchHost(nc, &c.hostGone)
 			return c, nil
 		}

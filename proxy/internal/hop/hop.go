@@ -47,6 +47,11 @@ const HeaderKind = "Backhand-Kind"
 // frames a message, so it is not signed.
 const HeaderLength = "Backhand-Length"
 
+// HeaderConnections accompanies a refusal if all connections to the origin were in use, and gives
+// their limit. The front may then abort stalled downloads to free one. Older agents ignore the
+// header. It is read only in a refusal, which is signed.
+const HeaderConnections = "Backhand-Connections"
+
 // HeaderProof carries a signature. Without keys, agents trust anyone at a node's address. With
 // keys, the front signs its hop and limit, the member its load and refusal, and unsigned values are
 // ignored.

@@ -25,6 +25,7 @@ type Conn struct {
 	tlsConfig *tls.Config // the Options.TLS with which it was dialed
 	localAddr netip.Addr
 	hostDead  atomic.Bool // set by deadHostDetector
+	hold      hold        // guarded by pool.mu
 }
 
 func newConn(p *Pool, s *Settings, nc net.Conn, w *ConnRequest) *Conn {
@@ -63,6 +64,7 @@ func (c *Conn) closeKeepingSlot() bool {
 	c.pool.mu.Lock()
 	open := !c.closed
 	c.closed = true
+	c.pool.endHold(c)
 	c.pool.mu.Unlock()
 	if open {
 		_ = c.Conn().Close() // there is nothing left to send

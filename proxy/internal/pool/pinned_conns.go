@@ -162,6 +162,7 @@ func (s *Settings) canReusePinned(c *Conn) bool {
 // putPinned makes a pinned connection idle, or closes it if the pool cannot keep it.
 func (p *Pool) putPinned(c *Conn, now time.Time) {
 	p.mu.Lock()
+	p.endHold(c)
 	s := p.settings.Load()
 	if p.removed || p.numConns > s.maxConns || !s.canReusePinned(c) || p.waiters.Len() > 0 && !c.Pin.MidHandshake {
 		p.mu.Unlock()

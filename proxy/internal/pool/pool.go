@@ -17,7 +17,7 @@ var ErrQueueFull = errors.New("all connections to the member are in use, and non
 // Pool holds the connections to one destination.
 //
 // While there are waiters, no shared connection is idle and the pool is at its limit. A freed
-// connection or slot goes to the oldest waiter.
+// connection or slot goes to the waiter that nextWaiter chooses.
 type Pool struct {
 	Destination
 	set             *Set
@@ -35,6 +35,7 @@ type Pool struct {
 	idlePinned list.List  // idle *Conns that are pinned to a client, oldest first
 	waiters    list.List  // of *waiter, oldest first
 	removed    bool       // no longer in the Set, and so no longer swept
+	shares     shareState
 }
 
 // ConnRequest describes the connection that a request needs.
@@ -45,7 +46,9 @@ type ConnRequest struct {
 	// request moves to another member after Settings.ConnectTimeout.
 	LastResortTimeout time.Duration
 
-	MayExceedReplay bool // the body may exceed the replay buffer, which prevents a retry
+	MayExceedReplay bool   // the body may exceed the replay buffer, which prevents a retry
+	SaveMemory      bool   // an HTTP/2 stream should get a small flow control window
+	Client          uint64 // identifies the client, as for Conn.Hold
 
 	// NoRetry means that the request fails if the member closes a reused connection under it.
 	NoRetry bool
@@ -88,7 +91,7 @@ func (p *Pool) TakeIdle(now time.Time, name string) *Conn {
 	return c
 }
 
-// Open dials a connection. If the pool is at its limit, it waits in FIFO order, up to the queue
+// Open dials a connection. If the pool is at its limit, it waits for its turn, up to the queue
 // timeout, for a connection or a free slot. If it dials, it calls report with the result, unless
 // ctx has ended or the error is not the member's fault (see isMemberFailure).
 //
@@ -187,6 +190,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
 	}
 	queued := &waiter{ConnRequest: w, ready: make(chan *Conn, 1)}
 	elem := p.waiters.PushBack(queued)
+	p.reclaimStalled()
 	p.mu.Unlock()
 	return p.waitForSlot(ctx, queued, elem, s.QueueTimeout)
 }
@@ -225,9 +229,9 @@ func (p *Pool) waitForSlot(ctx context.Context, w *waiter, elem *list.Element, l
 	return nil, err
 }
 
-// serveWaiter hands c to the oldest waiter, which must exist; nil lets it dial. p.mu must be held.
-func (p *Pool) serveWaiter(c *Conn) {
-	w := p.waiters.Remove(p.waiters.Front()).(*waiter)
+// serveWaiter hands c to the waiter in elem; nil lets it dial. p.mu must be held.
+func (p *Pool) serveWaiter(elem *list.Element, c *Conn) {
+	w := p.waiters.Remove(elem).(*waiter)
 	w.served = true
 	w.ready <- c
 }
@@ -236,7 +240,7 @@ func (p *Pool) serveWaiter(c *Conn) {
 func (p *Pool) grantFreeSlots() {
 	for maxConns := p.settings.Load().maxConns; p.numConns < maxConns && p.waiters.Len() > 0; {
 		p.numConns++
-		p.serveWaiter(nil)
+		p.serveWaiter(p.nextWaiter(), nil)
 	}
 }
 
@@ -248,7 +252,7 @@ func (p *Pool) releaseSlots(n int) {
 	p.mu.Unlock()
 }
 
-// putBack hands c to the oldest waiter or makes it idle. It closes c if it cannot be reused.
+// putBack hands c to the next waiter or makes it idle. It closes c if it cannot be reused.
 func (p *Pool) putBack(c *Conn, now time.Time) {
 	if p.IsStaleAddr(&c.resolved, now) {
 		c.Drop()
@@ -256,14 +260,15 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 	}
 	p.mu.Lock()
 	s := p.settings.Load()
-	first := p.waiters.Front()
+	p.endHold(c)
+	first := p.nextWaiter()
 	c.idleSince = now
 	switch {
 	case p.removed, p.numConns > s.maxConns, !s.canReuse(c), first != nil && !first.Value.(*waiter).canReuse(c):
 		p.mu.Unlock()
 		c.Drop()
 	case first != nil:
-		p.serveWaiter(c)
+		p.serveWaiter(first, c)
 		p.mu.Unlock()
 	default:
 		p.idle = append(p.idle, c)

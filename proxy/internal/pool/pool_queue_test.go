@@ -176,7 +176,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
 			place := p.waiters.PushBack(w)
-			p.serveWaiter(c)
+			p.serveWaiter(place, c)
 			p.mu.Unlock()
 			got, err := p.waitForSlot(ctx, w, place, time.Second)
 			switch {
@@ -207,7 +207,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
 			place := p.waiters.PushBack(w)
-			p.serveWaiter(c)
+			p.serveWaiter(place, c)
 			p.mu.Unlock()
 			if got, err := p.waitForSlot(t.Context(), w, place, 0); got != c || err != nil {
 				t.Fatalf("got %v, %v", got, err)

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"backhand/gossip/gossiptest/lab"
+)
+
+// Many HTTP/2 transfers stall while the agent has little memory. They continue afterwards.
+func TestHTTP2StaysWithinMemoryLimit(t *testing.T) {
+	lab.Need(t, "root")
+	t.Parallel()
+	for _, tc := range []struct{ name, scheme, method string }{
+		{"uploads", "http", http.MethodPost},
+		{"downloads from h2c", "h2c", http.MethodGet},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			stallHTTP2Transfers(t, tc.scheme, tc.method)
+		})
+	}
+}
+
+func stallHTTP2Transfers(t *testing.T, scheme, method string) {
+	const limit, conns, streams = 48 << 20, 4, 100
+	content, stalled := make([]byte, 350_000), make(chan struct{})
+	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			_, _ = w.Write(content)
+			return
+		}
+		<-stalled
+		if n, _ := io.Copy(io.Discard, r.Body); n != int64(len(content)) {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	}))
+	origin.Config.Protocols = cleartextProtocols()
+	origin.Start()
+	defer origin.Close()
+	h := install(t, "www1", fmt.Sprintf("[[farm]]\nname = \"files\"\nmember = [{ name = \"a\", url = \"%s://%s\" }]\n"+
+		"[[route]]\npath = \"/\"\nfarm = \"files\"\n[proxy]\nconnect = \"30s\"\n", scheme, origin.Listener.Addr()))
+	h.start(fmt.Sprintf(`unset GOMEMLIMIT; exec unshare -m sh -ec 'mount -t tmpfs limits /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory
+		touch cgroup.controllers; echo %d | tee memory.max memory/memory.limit_in_bytes; echo 0 | tee memory.current memory/memory.usage_in_bytes
+		exec "$0" run --config "$1" >>"$2/log" 2>&1' "$0" "$@"`, limit))
+
+	var wg sync.WaitGroup
+	var served, refused atomic.Int64
+	resume := sync.OnceFunc(func() { close(stalled); wg.Wait() })
+	defer resume()
+	for range conns {
+		conn, err := clientFrom(t, "127.0.0.1", true).Transport.(*http.Transport).NewClientConn(t.Context(), "http", h.addr)
+		h.must(err)
+		t.Cleanup(func() { _ = conn.Close() })
+		for range streams {
+			wg.Go(func() {
+				req, _ := http.NewRequest(method, h.url, nil)
+				if method == http.MethodPost {
+					req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(content)), int64(len(content))
+				}
+				res, err := conn.RoundTrip(req)
+				if <-stalled; err == nil {
+					_, err = io.Copy(io.Discard, res.Body)
+					_ = res.Body.Close()
+				}
+				switch {
+				case err == nil && res.StatusCode == http.StatusOK:
+					served.Add(1)
+				case err != nil && strings.Contains(err.Error(), "REFUSED_STREAM"):
+					refused.Add(1)
+				default:
+					t.Errorf("a transfer failed: %v, %v", res, err)
+				}
+			})
+		}
+	}
+	h.until("it reports the delay", func() bool { return h.finds("room") })
+	peak := 0 // KiB
+	for _, source := range []string{"127.0.0.1", "127.0.0.2"} {
+		client := clientFrom(t, source, true)
+		for range 10 {
+			_, err := bodyOK(client.Get(h.url))
+			h.must(err)
+			now, _ := strconv.Atoi(strings.TrimSuffix(processSays(h.pid(), "RssAnon"), " kB"))
+			peak = max(peak, now)
+		}
+	}
+	resume()
+	t.Logf("peak %d MiB, %d served, %d refused", peak>>10, served.Load(), refused.Load())
+	if peak == 0 || peak<<10 > limit || refused.Load() > conns*streams/10 {
+		t.Error("want the agent to stay within its limit, and to delay transfers instead of refusing them")
+	}
+}
+
+// cleartextProtocols lets a server speak HTTP/1.1 and h2c.
+func cleartextProtocols() *http.Protocols {
+	p := new(http.Protocols)
+	p.SetHTTP1(true)
+	p.SetUnencryptedHTTP2(true)
+	return p
+}

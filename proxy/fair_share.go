@@ -1,0 +1,128 @@
+package proxy
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/rate"
+	"backhand/proxy/internal/socket"
+)
+
+// An exchange is the pool.Holder of its member connection, so that a pool that has run out of
+// connections can take them from a client that has stalled.
+
+// clientKey identifies the request's client, also behind a trusted proxy or another agent.
+func (x *exchange) clientKey() uint64 { return uint64(rate.KeyOf(x.client.Client)) }
+
+// holdConn counts the attempt's connection toward its client's share, if the member has a limit.
+func (at *attempt) holdConn() {
+	if at.reach.Conns > 0 {
+		at.conn.Hold(at.x.clientKey(), at.x)
+	}
+}
+
+// holdConnToAgent does the same for a long response from another agent; see reclaimAtAgent.
+func (at *attempt) holdConnToAgent() {
+	if res := at.x.res; at.toAgent && (res.Framing != h1.FramingLength || res.Length > bulkReadSize) {
+		at.conn.Hold(at.x.clientKey(), at.x)
+	}
+}
+
+// addConnectionsHeader tells the front if its request found no free connection to the origin.
+func (x *exchange) addConnectionsHeader(o *Origin) {
+	if x.reason == failure.OriginBusy && errors.Is(x.outcome.Err, pool.ErrQueueFull) {
+		x.res.Fields = append(x.res.Fields,
+			h1.Field{Name: []byte(hop.HeaderConnections), Value: strconv.AppendInt(nil, int64(o.Reach.Conns), 10)})
+	}
+}
+
+// reclaimAtAgent handles a refusal by an agent that has run out of connections. If this front can
+// free one, the request may return to that member once.
+func (at *attempt) reclaimAtAgent() {
+	x := at.x
+	value, _ := x.res.Lookup(hop.HeaderConnections)
+	limit, err := strconv.Atoi(string(value))
+	if err != nil || limit <= 0 || x.unreached.reclaimed {
+		return
+	}
+	farm := x.outcome.Farm
+	sameFarm := func(h pool.Holder) bool { return h.(*exchange).outcome.Farm == farm }
+	if at.pool().ReclaimRemote(x.clientKey(), limit, sameFarm) {
+		x.unreached.reclaimed, x.busyMembers = true, append(x.busyMembers, at.member)
+	}
+}
+
+// clientWait tells other goroutines since when a read or write has been waiting for the client.
+type clientWait struct{ since atomic.Int64 } // see node.Nanos; 0: not waiting
+
+func (w *clientWait) set(waiting bool, now time.Time) {
+	if waiting {
+		w.since.Store(node.Nanos(now) | 1)
+	} else {
+		w.since.Store(0)
+	}
+}
+
+func (w *clientWait) duration(now time.Time) time.Duration {
+	if since := w.since.Load(); since != 0 {
+		return time.Duration(node.Nanos(now) - since)
+	}
+	return 0
+}
+
+// StalledFor returns for how long the client has neither continued its upload nor accepted more of
+// the response. A stream or tunnel on which there is nothing to send has not stalled.
+func (x *exchange) StalledFor(now time.Time) time.Duration {
+	d := x.timeouts.clientWrite.duration(now)
+	if d == 0 {
+		return x.timeouts.clientRead.duration(now)
+	}
+	// A proxy in between reads in bursts of megabytes, with long pauses even if its client keeps up.
+	if x.hop != nil || x.client.Client != x.connInfo.socketPeer {
+		return 0
+	}
+	if x.isHTTP2 {
+		since := x.h2.stream.StalledSince()
+		if since.IsZero() {
+			return 0
+		}
+		d = now.Sub(since)
+	}
+	// A write blocks for a long time although a slow client keeps emptying the kernel's buffer.
+	if idle, backlog := socket.SendIdleTime(x.clientConn().socket); backlog || !x.isHTTP2 {
+		d = min(d, idle)
+	}
+	return d
+}
+
+// Evict aborts the request as if its client had disconnected.
+func (x *exchange) Evict() {
+	// Not here, where the pool is locked and must not wait for the log.
+	go x.h.logLimited(slog.LevelWarn, "aborted a stalled request to free a member connection for another client",
+		"client", x.client.Client.String(), "setting", "connections")
+	if x.isHTTP2 {
+		x.h2.stream.Interrupt()
+		return
+	}
+	nc := x.clientConn().socket
+	if tcp, ok := nc.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // so that a response without a length does not look complete
+	}
+	go nc.Close() // it waits for reads and writes to return
+}
+
+func (x *exchange) clientConn() *trackedConn {
+	if x.isHTTP2 {
+		return x.h2.c.tracked
+	}
+	return x.h1.c.tracked
+}
