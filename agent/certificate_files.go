@@ -41,6 +41,9 @@ func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) 
 			}
 		}
 	}
+	for _, c := range clientCertificates(cfg) {
+		add(c)
+	}
 	return all
 }
 

@@ -122,6 +122,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 			problems, failing = append(problems, orderFailureFinding(s, now)), failing+1
 		}
 	}
+	problems = append(problems, clientCertificateFindings(cfg, now)...)
 	if !c.agent.opt.Announce {
 		fileErr, _ := c.fileErr.Load().(string)
 		info.Certificates = append(info.Certificates, fileCertificateStatus(cfg, fileErr, now)...)

@@ -62,6 +62,7 @@ type healthCheck struct {
 // healthCheckKey holds a check's target and settings. A reload keeps checks with unchanged keys.
 type healthCheckKey struct {
 	farm, name, url, serverName string
+	clientCert                  string
 	check                       config.Check
 	sendProxy                   int
 }
@@ -81,7 +82,7 @@ func newHealthChecks(cfg *config.Config, old []*healthCheck, cache *dnscache.Cac
 			}
 			c := &healthCheck{roots: f.Reach.Identity.Roots, key: healthCheckKey{
 				farm: f.Name, name: m.Name, url: m.URL.String(), serverName: f.Reach.Identity.ServerName, check: f.Check,
-				sendProxy: f.Reach.SendProxy,
+				sendProxy: f.Reach.SendProxy, clientCert: clientCertificateKey(f.Reach.Identity),
 			}}
 			if before := findEqualCheck(old, c); before != nil {
 				all = append(all, before)
@@ -177,7 +178,7 @@ func healthCheckTLSConfig(id config.Identity, server *url.URL) *tls.Config {
 	if _, err := netip.ParseAddr(server.Hostname()); err != nil || id.ServerName != "" || server.User != nil {
 		return cfg
 	}
-	return &tls.Config{
+	return withClientCertificate(&tls.Config{
 		MinVersion: tls.VersionTLS12, InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			opts := x509.VerifyOptions{Roots: id.Roots, Intermediates: x509.NewCertPool()}
@@ -187,5 +188,5 @@ func healthCheckTLSConfig(id config.Identity, server *url.URL) *tls.Config {
 			_, err := s.PeerCertificates[0].Verify(opts)
 			return err
 		},
-	}
+	}, id)
 }

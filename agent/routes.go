@@ -102,7 +102,7 @@ func (rs *proxyConfigurer) clientTLS(id config.Identity) *tls.Config {
 		return nil
 	}
 	for _, c := range rs.tlsConfigs {
-		if c.ServerName == fresh.ServerName && c.RootCAs.Equal(fresh.RootCAs) {
+		if c.ServerName == fresh.ServerName && c.RootCAs.Equal(fresh.RootCAs) && sameClientCertificate(c, fresh) {
 			return c
 		}
 	}
@@ -111,10 +111,10 @@ func (rs *proxyConfigurer) clientTLS(id config.Identity) *tls.Config {
 }
 
 func newClientTLS(id config.Identity) *tls.Config {
-	if id.Roots == nil && id.ServerName == "" {
+	if id == (config.Identity{}) {
 		return nil
 	}
-	return &tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}
+	return withClientCertificate(&tls.Config{RootCAs: id.Roots, ServerName: id.ServerName, MinVersion: tls.VersionTLS12}, id)
 }
 
 // pruneTLSConfigs drops the cached TLS configurations that site does not use.

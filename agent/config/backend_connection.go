@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -9,16 +10,19 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
-// Identity configures how a server's TLS certificate is verified.
+// Identity configures how a server's TLS certificate is verified, and the agent's own.
 type Identity struct {
 	CA    string         // path of a PEM file with the trusted CAs. Default: the system roots
 	Roots *x509.CertPool // contents of CA at load time; nil means the system roots
 	// ServerName is the host name or IP address that is sent as SNI and must be in the certificate.
 	// Default: the host of the server's URL.
 	ServerName string
+	// ClientCert is presented to members and origins that ask for a certificate. Default: none.
+	ClientCert *Certificate
 }
 
 // Reach configures the connections to a farm's members. The defaults come from [proxy.Reach].
@@ -41,13 +45,14 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 		Queue:       s.Duration("queue", proxy.DefaultQueue, time.Millisecond, 10*time.Minute),
 		Idle:        s.Duration("idle", proxy.DefaultIdle, 100*time.Millisecond, time.Hour),
 	}
+	r.Identity.ClientCert = p.readClientCertificate(s)
 	r.SendProxy = map[string]int{"v1": 1, "v2": 2}[s.Enum("send_proxy", "", "v1", "v2")]
 	for _, u := range urls {
 		if u == nil || u.Scheme == "https" {
 			return r
 		}
 	}
-	for _, key := range []string{"ca", "server_name"} {
+	for _, key := range []string{"ca", "server_name", "client_cert"} {
 		if s.Has(key) {
 			p.Odd(s.LineOf(key),
 				"%s has no effect, because no server here uses https: remove it, or use https://",
@@ -70,6 +75,52 @@ func (p *parser) readTLSIdentity(s *section) (id Identity) {
 	}
 	id.ServerName = strings.TrimSuffix(name, ".")
 	return id
+}
+
+// readClientCertificate reads client_cert and client_key. It returns nil if they are unset or
+// unusable.
+func (p *parser) readClientCertificate(s *section) *Certificate {
+	const certExample, keyExample = `"/etc/backhand/client.pem"`, `"/etc/backhand/client.key"`
+	read := func(name, example string) (file string, text []byte, ok bool) {
+		if file, ok = s.String(name, example); !ok {
+			return "", nil, false
+		}
+		if !path.IsAbs(file) { // the value is not shown, because it may be the key itself
+			p.Wrong(s.LineOf(name), "%s is not an absolute path: use a file such as %s",
+				s.FullKey(name), example)
+			return "", nil, false
+		}
+		text, err := p.env.ReadFile(file)
+		if err != nil {
+			p.reportUnreadable(s, name, file, err)
+		}
+		return file, text, err == nil
+	}
+	certFile, cert, certOK := read("client_cert", certExample)
+	keyFile, key, keyOK := read("client_key", keyExample)
+	line, setting := s.LineOf("client_cert"), s.FullKey("client_cert")
+	switch {
+	case s.Has("client_key") && !s.Has("client_cert"):
+		p.Wrong(s.LineOf("client_key"), "%s needs its certificate: set client_cert = %s",
+			s.FullKey("client_key"), certExample)
+		return nil
+	case !certOK, s.Has("client_key") && !keyOK:
+		return nil
+	case !keyOK && !bytes.Contains(node.PlainText(cert), []byte("PRIVATE KEY")):
+		p.reportUnusable(s, "client_cert", certFile, "%s %q has no private key: set client_key = %s",
+			setting, certFile, keyExample)
+		return nil
+	case !keyOK:
+		keyFile, key = certFile, cert
+	}
+	pair, err := parseKeyPair(cert, key, keyFile)
+	if err != nil {
+		p.reportUnusable(s, "client_cert", certFile, "%s %q: %v", setting, certFile, err)
+		return nil
+	}
+	p.warnCorruptPEM(line, setting, certFile, cert)
+	p.warnExpiry(line, setting+" "+certFile, pair.Leaf)
+	return &Certificate{Cert: certFile, Key: keyFile, Pair: pair}
 }
 
 // readCAFile returns the certificates in a CA file, or nil if the path or contents are invalid.

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// Certificate is a server certificate and its key, loaded together with the configuration.
+// Certificate is a certificate and its key, loaded together with the configuration.
 type Certificate struct {
 	Cert, Key string // PEM file paths; Cert holds the leaf followed by its chain
 	Pair      tls.Certificate

@@ -18,12 +18,17 @@ func (c *Config) CertificateFiles() (files []string) {
 			files = append(files, x.Cert, x.Key)
 		}
 	}
+	for _, id := range c.identities() {
+		if id.ClientCert != nil {
+			files = append(files, id.ClientCert.Cert, id.ClientCert.Key)
+		}
+	}
 	c.forEachCAFile(func(file string, _ **x509.CertPool) { files = append(files, file) })
 	return files
 }
 
-// forEachCAFile calls visit with each CA file and a pointer to the pool loaded from it.
-func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
+// identities returns the TLS settings for all outgoing connections.
+func (c *Config) identities() []*Identity {
 	all := []*Identity{&c.Node.Identity}
 	for i := range c.Serve {
 		all = append(all, &c.Serve[i].Reach.Identity)
@@ -34,7 +39,12 @@ func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
 	for i := range c.Mirror {
 		all = append(all, &c.Mirror[i].Identity)
 	}
-	for _, id := range all {
+	return all
+}
+
+// forEachCAFile calls visit with each CA file and a pointer to the pool loaded from it.
+func (c *Config) forEachCAFile(visit func(file string, pool **x509.CertPool)) {
+	for _, id := range c.identities() {
 		if id.CA != "" {
 			visit(id.CA, &id.Roots)
 		}
@@ -66,6 +76,13 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 		}
 		n.Listen[i].Certificates = list
 	}
+	for _, id := range n.identities() {
+		if id.ClientCert != nil {
+			id.ClientCert = new(*id.ClientCert)
+			isNew, reason := id.ClientCert.reload(now)
+			report(id.ClientCert.Cert, isNew, reason)
+		}
+	}
 	n.forEachCAFile(func(file string, pool **x509.CertPool) {
 		isNew, reason := reloadCAPool(file, pool)
 		// Do not repeat the error for a file that is already reported as absent.
@@ -79,8 +96,8 @@ func (c *Config) Renewed(now time.Time) (renewed *Config, changed []string, err 
 	})
 	n.Absent = nil
 	for _, a := range c.Absent {
-		// acme.ca requires a full reload.
-		if slices.Contains(changed, a.file) && a.What != "acme.ca" {
+		// acme.ca and a missing client certificate require a full reload.
+		if slices.Contains(changed, a.file) && a.What != "acme.ca" && !strings.Contains(a.What, ".client_cert") {
 			n.Warnings = slices.DeleteFunc(n.Warnings, func(w string) bool { return w == a.String() })
 		} else {
 			n.Absent = append(n.Absent, a)

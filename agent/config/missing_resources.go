@@ -106,6 +106,10 @@ var securityFiles = map[string]securityFile{
 	"node.ca":           {consequence: "TLS connections to other agents fail"},
 	"serve.ca":          {consequence: "TLS connections to that origin fail", idKey: "farm"},
 	"farm.ca":           {consequence: "TLS connections to that farm's members fail", idKey: "name"},
+	"serve.client_cert": {consequence: "no certificate is sent to that origin", idKey: "farm"},
+	"serve.client_key":  {consequence: "no certificate is sent to that origin", idKey: "farm"},
+	"farm.client_cert":  {consequence: "no certificate is sent to that farm's members", idKey: "name"},
+	"farm.client_key":   {consequence: "no certificate is sent to that farm's members", idKey: "name"},
 	"listen.client_ca":  {consequence: "routes with client_cert reject all clients of that listener", idKey: "address"},
 	"acme.ca":           {consequence: "no certificates are ordered"},
 	"acme.eab_key_file": {consequence: "no account can be registered at the CA"},
@@ -115,17 +119,22 @@ var securityFiles = map[string]securityFile{
 // securityFiles, this is an error even in lenient mode.
 func (p *parser) reportUnreadable(s *section, name, file string, err error) {
 	const text = "%s cannot be read: %v: correct the path, or give the agent's user read access"
+	p.reportUnusable(s, name, file, text, s.FullKey(name), err)
+}
+
+// reportUnusable is like reportUnreadable, with any message.
+func (p *parser) reportUnusable(s *section, name, file, format string, args ...any) {
 	line, key := s.LineOf(name), s.FullKey(name)
 	x, known := securityFiles[key]
 	if !known {
-		p.Wrong(line, text, key, err)
+		p.Wrong(line, format, args...)
 		return
 	}
 	a := Absent{What: key, Closes: x.consequence, file: file}
 	if x.idKey != "" && s.Has(x.idKey) {
 		a.What = fmt.Sprint(key, " of ", s.Get(x.idKey).Raw)
 	}
-	p.reportAbsent(line, a, text, key, err)
+	p.reportAbsent(line, a, format, args...)
 }
 
 func (c *Config) isAbsent(setting string) bool {

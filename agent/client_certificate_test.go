@@ -1,0 +1,130 @@
+package agent
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/component/componenttest"
+)
+
+// startMutualTLSServer starts a server that requires a client certificate from ca and responds with
+// its serial number. checked holds the serial number of the last health check.
+func startMutualTLSServer(t *testing.T, ca *componenttest.CA) (url string, checked *atomic.Int64) {
+	checked = new(atomic.Int64)
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		serial := r.TLS.PeerCertificates[0].SerialNumber.Int64()
+		if r.URL.Path == "/health" {
+			checked.Store(serial)
+		}
+		fmt.Fprint(w, serial)
+	}))
+	s.Config.ErrorLog = log.New(io.Discard, "", 0)
+	s.TLS = &tls.Config{
+		Certificates: []tls.Certificate{ca.Pair(t, "ecdsa", 100, "127.0.0.1", "app.test").Pair},
+		ClientAuth:   tls.RequireAndVerifyClientCert, ClientCAs: ca.Pool(),
+	}
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	return s.URL, checked
+}
+
+func TestClientCertificateForRequestsAndHealthChecks(t *testing.T) {
+	t.Parallel()
+	const farm = "[[farm]]\nname = 'web'\ncheck_interval = '100ms'\nmember = [{ name = 'm', url = %q }]\n"
+	for name, table := range map[string]string{
+		"farm":                  farm,
+		"farm with server_name": farm + "server_name = 'app.test'\n",
+		"origin":                "[[serve]]\nfarm = 'web'\norigin = %q\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ca, dir := componenttest.NewCA(t), t.TempDir()
+			ca.Write(t, dir, "client", 1, "lb.test")
+			url, checked := startMutualTLSServer(t, ca)
+			text := fmt.Sprintf("{head}"+table, url) + fmt.Sprintf(`check = "/health"
+ca = "%[1]s/ca.pem"
+client_cert = "%[1]s/client.pem"
+client_key = "%[1]s/client.key"
+[[farm]]
+name = "anonymous"
+member = [{ name = "other", url = %[2]q }]
+ca = "%[1]s/ca.pem"
+[[route]]
+path = "/"
+farm = "web"
+[[route]]
+path = "/anonymous"
+farm = "anonymous"
+`, dir, url)
+			f := prepare(t, text)
+			if err := f.open(Options{}); err != nil {
+				t.Fatal(err)
+			}
+			f.keys.pollInterval = 10 * time.Millisecond
+			f.run()
+			wantSerial := func(serial int64, finding string) {
+				t.Helper()
+				f.eventually(func() error {
+					_, body := f.get("/")
+					findings := fmt.Sprint(f.View().Findings)
+					if body != fmt.Sprint(serial) || checked.Load() != serial || !strings.Contains(findings, finding) {
+						return fmt.Errorf("a request got %q, a health check sent %d, findings: %s", body, checked.Load(), findings)
+					}
+					return nil
+				})
+			}
+			wantSerial(1, "")
+			if status, body := f.get("/anonymous"); status < 500 {
+				t.Errorf("a farm without client_cert got %d %q", status, body)
+			}
+
+			cert, key := ca.SignFor(t, "ecdsa", 2, -time.Hour, time.Hour, "lb.test")
+			if err := os.WriteFile(dir+"/client.pem", cert, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			wantSerial(1, "does not match the private key")
+			if err := f.reload(text); err == nil {
+				t.Error("a reload accepted a certificate without its key")
+			}
+			if err := os.WriteFile(dir+"/client.key", key, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			wantSerial(2, "client_cert "+dir+"/client.pem expires at")
+			if _, text := f.get("/backhand/metrics"); !strings.Contains(text, `backhand_certificate_end_timestamp_seconds{names="lb.test"}`) {
+				t.Error("the metrics lack the certificate's expiry")
+			}
+		})
+	}
+}
+
+func TestMissingClientCertificateIsUsedOnceItAppears(t *testing.T) {
+	t.Parallel()
+	ca, dir := componenttest.NewCA(t), t.TempDir()
+	ca.Write(t, dir, "unused", 1, "lb.test")
+	url, _ := startMutualTLSServer(t, ca)
+	f := start(t, fmt.Sprintf("{head}[[farm]]\nname = 'web'\nmember = [{ name = 'm', url = %q }]\n"+
+		"ca = '%s/ca.pem'\nclient_cert = '%[2]s/both.pem'\n[[route]]\npath = '/'\nfarm = 'web'\n", url, dir), Options{})
+	if findings := fmt.Sprint(f.View().Findings); !strings.Contains(findings, "farm.client_cert cannot be read") {
+		t.Errorf("findings: %s", findings)
+	}
+	cert, key := ca.Sign(t, "ecdsa", 2, "lb.test")
+	if err := os.WriteFile(dir+"/both.pem", append(key, cert...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f.eventually(func() error {
+		if _, body := f.get("/"); body != "2" {
+			return errors.New(body)
+		}
+		return nil
+	})
+}
