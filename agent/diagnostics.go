@@ -59,13 +59,16 @@ func (a *Agent) routedFarmFilter(s *node.Snapshot) func(farm string) bool {
 	return func(farm string) bool { return routed[farm] }
 }
 
+// outageSubjects has the Trial.What for each kind of finding that means that requests fail.
+var outageSubjects = map[string]string{listeners.FindingKind: "a listener", "redirect": "a redirect"}
+
 // runDiagnostics returns the known local problems, followed by a probe result for each member.
 func (a *Agent) runDiagnostics(ctx context.Context) (all []Trial) {
 	s, info := a.statusInfo()
 	now := time.Now()
 	for _, f := range info.Findings {
-		if f.Kind == listeners.FindingKind {
-			all = append(all, Trial{What: "a listener", Problem: f.Text})
+		if subject, ok := outageSubjects[f.Kind]; ok {
+			all = append(all, Trial{What: subject, Problem: f.Text})
 		}
 	}
 	cfg := a.config.Load()
@@ -129,10 +132,20 @@ func diagnoseCertificates(cfg *config.Config, now time.Time) (all []Trial) {
 func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.Time) []Trial {
 	routed := a.routedFarmFilter(s)
 	members := probes.Nodes(s, now, func(string) bool { return true })
+	seen := map[node.ID]bool{s.Self: true}
+	for _, m := range members {
+		seen[m.Node.ID] = true
+	}
+	overdue := map[*node.Member]bool{}
 	for _, f := range s.Farms {
 		for _, m := range f.Candidates {
-			if m.Physical != nil && routed(f.Name) {
+			switch n := m.Node; {
+			case !routed(f.Name):
+			case n == nil:
 				members = append(members, m)
+			// probes.Nodes omits nodes that have just fallen silent, but routes still count on them.
+			case !seen[n.ID] && isAlive(s, n, s.Clock(now)) && (n.Key != 0 || n.From.Unmap() == n.Addr.Addr()):
+				seen[n.ID], overdue[m], members = true, true, append(members, m)
 			}
 		}
 	}
@@ -145,7 +158,7 @@ func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.
 			return all[:i] // hundreds of probes have failed by now
 		}
 		wg.Go(func() {
-			all[i] = a.diagnoseMember(ctx, m)
+			all[i] = a.diagnoseMember(ctx, m, overdue[m])
 			all[i].Harmless = m.Node != nil && !slices.ContainsFunc(m.Node.Services, func(s node.Service) bool { return routed(s.Farm) })
 			<-slots
 		})
@@ -153,12 +166,15 @@ func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.
 	return all
 }
 
-func (a *Agent) diagnoseMember(ctx context.Context, m *node.Member) Trial {
+func (a *Agent) diagnoseMember(ctx context.Context, m *node.Member, overdue bool) Trial {
 	ctx, cancel := context.WithTimeout(ctx, probes.Timeout)
 	defer cancel()
 	t := Trial{What: fmt.Sprintf("%s (%s)", m.Name, m.HostPort())}
 	switch err := a.handler.Probe(ctx, m); {
 	case err == nil:
+	case overdue:
+		t.Problem = fmt.Sprintf("%s has stopped sending beats, and requests to it fail (%v)", t.What, err)
+		t.Remedy = "check that the host is up and its agent is running"
 	case m.Node != nil:
 		t.Problem, t.Remedy = probes.Explain(m, err)
 	default:

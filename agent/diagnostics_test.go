@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 	"backhand/gossip/wire"
 )
@@ -134,5 +136,20 @@ func TestDistortedHostMetricsFinding(t *testing.T) {
 		if got := strings.Join(texts(a.problems.List(time.Now())), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q, want %q", c.d, got, c.want)
 		}
+	}
+}
+
+func TestDiagnosticsProbeNodesThatJustFellSilent(t *testing.T) {
+	t.Parallel()
+	f := start(t, "{head}[[route]]\npath = \"/\"\nfarm = \"web\"\n", Options{})
+	now, addr := time.Now(), netip.MustParseAddrPort(freePort(t))
+	n := &node.Node{
+		ID: node.NewID(), Name: "www2", Addr: addr, From: addr.Addr(), State: node.Up, Interval: time.Second,
+		Heard: now.Add(-5 * time.Second), Services: []node.Service{{Farm: "web", Ready: true}},
+	}
+	s := node.NewSnapshot(node.Parts{Taken: now, Nodes: []*node.Node{n}, Live: node.NewLiveSet()})
+	all := f.diagnoseMembers(t.Context(), s, now)
+	if len(all) != 1 || all[0].Harmless || !strings.Contains(all[0].Problem, "stopped sending beats") {
+		t.Errorf("%+v", all)
 	}
 }
