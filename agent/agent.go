@@ -82,6 +82,7 @@ type Agent struct {
 	liveness    *livenessTracker
 	problems    component.Problems
 	configDrift driftDetector
+	traces      requestTraces
 
 	// All components, and those that other components refer to.
 	components   *component.List

@@ -95,10 +95,11 @@ var arrows = map[string]string{
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 
-	"cmd/backhand/internal/convert": "agent/config candidacy gossip/node",
-	"cmd/backhand/internal/setup":   "gossip/doctor",
+	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
+	"cmd/backhand/internal/convert":  "agent/config candidacy gossip/node",
+	"cmd/backhand/internal/setup":    "gossip/doctor",
 
-	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
+	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
 }
 
 // testArrows is the same for the packages that only tests may import.

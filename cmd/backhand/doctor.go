@@ -27,25 +27,47 @@ const (
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "doctor", Usage: "diagnose why beats (heartbeats) do not arrive, and suggest fixes",
-		Description: "Sends and receives beats for a few seconds and queries the peers that it " +
-			"finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +
+		Name: "doctor", Usage: "diagnose why beats (heartbeats) or a request fail, and suggest fixes",
+		ArgsUsage: "[URL]",
+		Description: "Without a URL, sends and receives beats for a few seconds and queries the peers " +
+			"that it finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +
 			"skipped if the step depends on one that failed. It works whether or not the local " +
 			"agent is running. As root it also shows which process holds a port and which " +
 			"packets a firewall drops.\n\n" +
+			"With a URL, sends a real GET request instead and follows its redirects. Prints one line " +
+			"for each step: DNS, connection, TLS, certificate, the route and member that the local " +
+			"agent used, and the response. Any final status other than 2xx fails. Credentials in " +
+			"the URL are sent only to its host.\n\n" +
 			"Exit codes: 0 no check failed; 1 a check failed; 2 configuration error.",
 		Flags: agentClientFlags(
 			&cli.DurationFlag{
 				Name:  "for",
 				Usage: "listen for `DURATION`", DefaultText: "5s, or three intervals if that is longer",
 			},
+			&cli.StringFlag{
+				Name:  "resolve",
+				Usage: "connect to this IP `ADDRESS` instead of looking up the URL's host",
+			},
+			&cli.StringFlag{Name: "ca", Usage: "also trust the CA certificates in `FILE` for the URL"},
+			&cli.DurationFlag{
+				Name: "timeout", Value: 10 * time.Second,
+				Usage: "fail a step of the request after `DURATION`",
+			},
 			jsonFlag(),
 		),
-		Action: noArgs(runDoctor),
+		Action: withArgs(0, 1, runDoctor),
 	}
 }
 
 func runDoctor(c *cli.Context) error {
+	if c.Args().Present() {
+		return runURLDoctor(c)
+	}
+	for _, name := range []string{"resolve", "ca", "timeout"} {
+		if c.IsSet(name) {
+			return usagef("doctor: --%s needs a URL", name)
+		}
+	}
 	if d := c.Duration("for"); c.IsSet("for") && (d < minListenDuration || d > maxListenDuration) {
 		return usagef("doctor: --for is %v, want a duration from %v to %v",
 			formatDuration(d), minListenDuration, formatDuration(maxListenDuration))
@@ -54,7 +76,11 @@ func runDoctor(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	report := doctor.Judge(facts)
+	return printDoctorReport(c, doctor.Judge(facts), configErrs)
+}
+
+// printDoctorReport prints the report. It returns configErrs, or else an error if a check failed.
+func printDoctorReport(c *cli.Context, report *doctor.Report, configErrs error) (err error) {
 	if c.Bool("json") {
 		err = printJSON(c.App.Writer, report)
 	} else {

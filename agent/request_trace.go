@@ -1,0 +1,128 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/proxy"
+)
+
+const (
+	tracedAgentPrefix   = "backhand-doctor/"
+	maxTracedAgentBytes = 64
+	maxTraces           = 64
+	// traceWait allows for an outcome being recorded after the client has the response.
+	traceWait = time.Second
+)
+
+// Trace returns how the agent handled a recent request, given its unique User-Agent header, which
+// must begin with "backhand-doctor/". The result is zero if the agent has not seen the request.
+func (c *Client) Trace(ctx context.Context, userAgent string) (t Trial, err error) {
+	err = c.call(ctx, http.MethodGet, "/trace?agent="+url.QueryEscape(userAgent), nil, &t)
+	return t, err
+}
+
+// requestTraces remembers the outcomes of the last requests of 'backhand doctor URL'. They are
+// read through the control socket, so responses to clients reveal nothing about members.
+type requestTraces struct {
+	mu   sync.Mutex
+	ring [maxTraces]requestTrace
+	next int
+}
+
+type requestTrace struct {
+	userAgent string
+	trial     Trial
+}
+
+// record stores o if it is a traced request.
+func (r *requestTraces) record(o *proxy.Outcome) {
+	if !strings.HasPrefix(o.UserAgent, tracedAgentPrefix) || len(o.UserAgent) > maxTracedAgentBytes {
+		return
+	}
+	trace := requestTrace{strings.Clone(o.UserAgent), describeOutcome(o)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ring[r.next], r.next = trace, (r.next+1)%maxTraces
+}
+
+// find returns the trace for a User-Agent header, or zero.
+func (r *requestTraces) find(userAgent string) Trial {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, trace := range r.ring {
+		if trace.userAgent == userAgent {
+			return trace.trial
+		}
+	}
+	return Trial{}
+}
+
+func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), traceWait)
+	defer cancel()
+	userAgent := r.URL.Query().Get("agent")
+	for a.traces.find(userAgent).What == "" && component.Sleep(ctx, 10*time.Millisecond) {
+	}
+	writeJSON(w, redact(a.config.Load(), a.traces.find(userAgent)))
+}
+
+// describeOutcome names the route and member of a request, and the agent's error if there is one.
+func describeOutcome(o *proxy.Outcome) Trial {
+	parts := []string{"no route"}
+	if o.Hop {
+		parts[0] = "forwarded by another load balancer"
+	} else if o.Route != "" {
+		parts[0] = "route " + o.Route
+	}
+	if o.Farm != "" {
+		parts = append(parts, "farm "+o.Farm)
+	}
+	switch {
+	case o.Member != nil:
+		parts = append(parts, fmt.Sprintf("member %s (%s)", o.Member.Name, o.Member.HostPort()))
+	case o.Self:
+		parts = append(parts, "this host's web server")
+	default:
+		parts = append(parts, "answered by the agent")
+	}
+	t := Trial{What: strings.Join(parts, ", ")}
+	switch tries := o.Attempts + o.Refusals; {
+	case o.Reason != "" && o.Status >= http.StatusBadRequest && o.Status != proxy.StatusClientGone:
+		t.Problem = "reason: " + o.Reason
+		if o.Err != nil {
+			t.Problem = "reason: " + o.Err.Error()
+		}
+		t.Remedy = cmp.Or(remedyByReason[o.Reason],
+			fmt.Sprintf("look up the reason %q in troubleshooting.md", o.Reason))
+	case o.Forward != "":
+		t.Problem, t.Harmless = "the route's farm has no available member, so its fallback was used", true
+		t.Remedy = remedyByReason["empty"]
+	case tries > 1:
+		t.Problem, t.Harmless = fmt.Sprintf("%d members were tried", tries), true
+		t.Remedy = "run backhand status to find the failing member"
+	}
+	return t
+}
+
+// remedyByReason has the fixes for the most common values of proxy.Outcome.Reason.
+var remedyByReason = map[string]string{
+	"route":           "add a [[route]] that matches this host and path",
+	"empty":           "run backhand status to see why, then start, enable or undrain a member",
+	"refused":         "run backhand status to see why the members are down, draining or full",
+	"origin":          "start this host's web server, or fix [[serve]]",
+	"connect":         "start the server, or check its address, its certificate and the firewall",
+	"connect_timeout": "check that the server is running and that no firewall drops the packets",
+	"closed":          "check the server's log for crashes and worker timeouts",
+	"timeout":         "check the server's log, or raise response_head",
+	"disbelieved":     "compare gossip.accept and gossip.keys on both hosts",
+	"loop":            "point origin or url at the web server, not at an agent",
+	"users":           "add credentials to the URL, as in https://USER:PASSWORD@host/",
+}

@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"backhand/proxy"
+)
+
+func TestTraceNamesTheMemberThatServedARequest(t *testing.T) {
+	t.Parallel()
+	f := start(t, fmt.Sprintf(`{head}
+[[farm]]
+name = "web"
+member = [{ name = "a", url = %q }, { name = "b", url = %q }]
+[[route]]
+path = "/"
+farm = "web"
+`, origin(t, "a").URL, origin(t, "b").URL), Options{})
+	for i := range 8 {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, f.url, nil)
+		req.Header.Set("User-Agent", fmt.Sprint(tracedAgentPrefix, i))
+		req.Close = true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var member string
+		_, _ = fmt.Fscan(res.Body, &member)
+		res.Body.Close()
+		f.eventually(func() error {
+			got, err := f.client().Trace(t.Context(), req.UserAgent())
+			if !strings.HasPrefix(got.What, "route /, farm web, member "+member+" (") || got.Problem != "" {
+				return fmt.Errorf("served by %s, but the trace is %+v, %v", member, got, err)
+			}
+			return nil
+		})
+	}
+}
+
+func TestOrdinaryRequestsAreNotTraced(t *testing.T) {
+	var traces requestTraces
+	o := &proxy.Outcome{UserAgent: "curl/8"}
+	if n := testing.AllocsPerRun(10, func() { traces.record(o) }); n != 0 || traces.find(o.UserAgent).What != "" {
+		t.Errorf("%v allocations, trace %+v", n, traces.find(o.UserAgent))
+	}
+}
