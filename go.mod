@@ -15,6 +15,7 @@ require (
 	github.com/hashicorp/go-msgpack/v2 v2.1.5 // as memberlist encodes: a guard looks at headers before the library does
 	github.com/hashicorp/go-sockaddr v1.0.7 // templates for node.address and gossip.accept
 	github.com/hashicorp/memberlist v0.7.0 // who is there, where no multicast reaches: membership and failure detection of gossip/memberlist
+	github.com/klauspost/compress v1.20.1 // gzip and zstd for responses
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: Let's Encrypt's own authority for them
 	github.com/mdlayher/packet v1.2.0 // shared addresses: sockets for ARP and neighbour discovery
 	github.com/mholt/acmez/v3 v3.1.7 // the protocol by which certificates are ordered, with advice on renewals

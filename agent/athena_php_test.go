@@ -175,7 +175,7 @@ func (m *reports) forwards(*testing.T) {
 	tell("farm?h=farm_one,health=down")
 	m.eventually(func() error {
 		r := m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports/a/b?c=d")
-		if r.status != http.StatusOK || r.body != "sorry\n" {
+		if r.status != http.StatusServiceUnavailable || r.body != "sorry\n" {
 			return errors.New("of a farm that is down any page is answered by " + r.body)
 		}
 		return nil

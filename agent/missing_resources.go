@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/agent/config"
@@ -14,6 +15,7 @@ const (
 	findingAddress     = "address"     // no interface has the address yet
 	findingCertificate = "certificate" // unusable or about to expire
 	findingClosed      = "closed"      // a feature's secret or CA file is unreadable
+	findingErrorPage   = "error_page"  // a page's file is unusable
 )
 
 // missingResourceFindings reports configured resources that are missing, and expiring certificates.
@@ -26,6 +28,9 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []status.Fi
 		case x.Certificate:
 			out = append(out, newFinding(findingCertificate, x.Message+"; other certificates are not affected",
 				"fix the certificate's files, which the agent keeps retrying"))
+		case strings.HasPrefix(x.What, "error_pages "):
+			out = append(out, newFinding(findingErrorPage, x.Message+"; until then the page is not used",
+				"fix the file, which the agent keeps retrying"))
 		case x.Listen == "": // otherwise the listener reports it
 			out = append(out, newFinding(findingAddress, x.Message+"; the agent runs without the address "+
 				"until it appears", "add the address to an interface, or correct the setting"))

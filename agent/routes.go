@@ -169,6 +169,10 @@ func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	site.BufferDir = cmp.Or(site.BufferDir, cfg.Node.StateDir)
 	site.Routes, site.Cookie, site.HTTPSPort = table, cfg.Cookie, cfg.HTTPSPort
 	site.StatusPath, site.StatusUsers, site.StatusAllow = cfg.Status.Path, cfg.Status.Users, append([]netip.Prefix{}, cfg.Status.Allow...)
+	site.ForwardStatus = map[string]int{}
+	for _, f := range cfg.Farm {
+		site.ForwardStatus[f.Name] = f.ForwardStatus
+	}
 	for _, l := range cfg.Listen {
 		site.Listeners = append(site.Listeners, proxy.Listener{
 			Name: l.Key(), Port: l.Port(), TLS: l.TLS(), BehindTLS: l.BehindTLS,

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
@@ -120,12 +121,12 @@ func (x *exchange) shouldBufferResponse() bool {
 
 // relayBuffered reads the response body at the member's speed while another goroutine sends it at
 // the client's speed. The attempt ends as soon as the member has sent everything.
-func (x *exchange) relayBuffered() {
+func (x *exchange) relayBuffered(enc *compression.Writer) {
 	x.downstream.observeWrites(nil) // the member does not wait for the client
 	x.timeouts.wakeable = true
 	pipe, sent := x.h.spool.NewPipe(x.site.spoolConfig()), make(chan error, 1)
 	defer pipe.CloseWrite() // after a panic
-	go func() { sent <- x.sendFromPipe(pipe) }()
+	go func() { sent <- x.sendFromPipe(pipe, enc) }()
 
 	readErr := x.readIntoPipe(pipe)
 	pipe.CloseWrite()
@@ -138,7 +139,7 @@ func (x *exchange) relayBuffered() {
 
 	err := cmp.Or(<-sent, readErr)
 	if err == nil {
-		err = x.downstream.finish(trailers)
+		err = x.finishBody(enc, trailers)
 	}
 	if x.updateNow(); err != nil {
 		x.abortResponse(failure.WrapClientError(err))
@@ -170,7 +171,7 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 }
 
 // sendFromPipe runs in its own goroutine, and is the only writer to the client until it returns.
-func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
+func (x *exchange) sendFromPipe(pipe *spool.Pipe, enc *compression.Writer) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = failure.Newf(failure.BufferFailed, "panic: %v", r)
@@ -183,7 +184,7 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 		}
 	}()
 	for {
-		if err := x.downstream.flush(); err != nil {
+		if err := x.flushBody(enc); err != nil {
 			return err
 		}
 		block, err := pipe.Next()
@@ -192,8 +193,7 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe) (err error) {
 		} else if err != nil {
 			return failure.New(failure.BufferFailed, err)
 		}
-		x.bytesSent += int64(block.Len())
-		err = x.downstream.write(block.Data())
+		err = x.writeBody(enc, block.Data())
 		if block.Release(); err != nil {
 			return err
 		}

@@ -27,6 +27,8 @@
 //	hop*.go                            requests between agents: trust, signatures, load
 //	cookie.go, ntlm.go                 sticky routing and pinned connections
 //	header_rules.go, rewrite.go        changes to headers and paths
+//	error_pages.go, compression.go     changes to response bodies (response_rules.go)
+//	redirect_loop.go                   the finding for redirects to the request's own URL
 //	buffering.go, activity.go          slow clients, long polls and streams
 //	local_handler.go                   the status page and other local handlers
 //	explain.go                         where a hypothetical request would go

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"slices"
 	"strconv"
 
 	"backhand/gossip/node"
@@ -32,7 +33,11 @@ func (x *exchange) writeLocalResponse(err error) {
 	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
-	if text != "" {
+	body := []byte(text)
+	if page := x.errorPageFor(status); page != nil && x.reason != failure.HTTP1Required {
+		page.SetHeaders(res)
+		body = page.Body
+	} else if text != "" {
 		headers.Add(res, "Content-Type", "text/plain; charset=utf-8")
 		headers.Add(res, "X-Content-Type-Options", "nosniff")
 		headers.Add(res, "Cache-Control", "no-store")
@@ -42,10 +47,16 @@ func (x *exchange) writeLocalResponse(err error) {
 	if x.reason == failure.RouteRedirect {
 		x.watchForRedirectLoop()
 	}
-	writeErr := x.writeResponseHeader(nil)
-	if writeErr == nil && text != "" && x.req.MethodID != h1.MethodHead {
-		x.bytesSent = int64(len(text))
-		writeErr = x.downstream.write([]byte(text))
+	x.writeWholeResponse(nil, body) // without Via; see replacementPage
+}
+
+// writeWholeResponse sends x.res with a body from memory.
+func (x *exchange) writeWholeResponse(via, body []byte) {
+	writeErr := x.writeResponseHeader(via)
+	for part := range slices.Chunk(body, bulkReadSize) { // the write timeout applies to each part
+		if writeErr == nil && x.req.MethodID != h1.MethodHead {
+			writeErr = x.writeToClient(part)
+		}
 	}
 	if writeErr == nil {
 		writeErr = x.downstream.finish(nil)

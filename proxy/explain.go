@@ -329,7 +329,7 @@ func newMark(m *node.Member, note string) Mark {
 type Met struct {
 	Key   string `json:"key"` // the setting's name in the configuration file
 	Value string `json:"value"`
-	From  string `json:"from"` // "route" and its label, "listen", "status", or "proxy" if global
+	From  string `json:"from"` // "route" and its label, "listen", "status", "farm" and its name, or "proxy"
 }
 
 // listenerForQuestion returns the listener on the question's port. If the question has no explicit
@@ -403,7 +403,7 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	for _, r := range slices.Backward(x.routes) {
 		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
-	return all
+	return append(all, x.explainResponseRules()...)
 }
 
 // explainHeaderRules appends header rules, and removes the earlier ones that they override.

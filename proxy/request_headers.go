@@ -34,6 +34,9 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		case f.ID == h1.Via && !x.sendsVia(at):
 			b = headers.AppendViaWithoutAgents(b, f)
 			continue
+		case (f.ID == h1.IfMatch || f.ID == h1.IfNoneMatch) && x.compresses():
+			b = x.appendETagCondition(b, f)
+			continue
 		case f.ID == h1.XForwardedOther:
 			hasPort = hasPort || headers.SameName(f.Name, "x-forwarded-port")
 		}
@@ -51,6 +54,9 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	if x.hasRules {
 		b = x.applyRequestRules(b, headerStart)
 	}
+	if x.forwardStatus() != 0 {
+		b = removeConditions(b, headerStart)
+	}
 	b = x.appendLoopHeaders(b, at)
 	if at.toAgent {
 		b = at.appendKindHeader(x.appendHopHeaders(b, at))
@@ -66,7 +72,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	req := &x.req
 	if at.fallbackURL != nil {
-		return appendFallbackTarget(b, req.Method, at.fallbackURL)
+		return appendFallbackTarget(b, x.fallbackMethod(), at.fallbackURL)
 	}
 	b = h1.AppendRequestLine(b, req.Method, x.pathForMember(at.member), req.Query)
 	if host := x.upstreamHost(); host != "" {

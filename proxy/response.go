@@ -9,6 +9,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
@@ -33,6 +34,12 @@ func (x *exchange) relay() {
 		return
 	}
 	x.stopWatching() // writes now detect a disconnect
+	if x.res.Status >= 400 {
+		if page := x.replacementPage(); page != nil {
+			x.relayWithPage(page)
+			return
+		}
+	}
 	x.timeouts.startPhase(at.respondedAt, x.site.ResponseIdle)
 	x.body.startDuplex(at.respondedAt)
 	x.h.date.AddIfMissing(x.res, at.respondedAt)
@@ -47,21 +54,28 @@ func (x *exchange) relay() {
 	if x.res.Reason == nil {
 		x.res.Reason = emptyReasonPhrase
 	}
+	x.applyForwardStatus()
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
 	x.rewriteResponseURLs()
 	x.watchForRedirectLoop()
 	x.prepareHopHeaders("")
 	x.addSessionCookie()
-	err := x.writeResponseHeader(x.responseVia())
+	var enc *compression.Writer
+	var err error
+	if x.compresses() {
+		enc, err = x.writeCompressibleHeader(x.responseVia())
+	} else {
+		err = x.writeResponseHeader(x.responseVia())
+	}
 	if err == nil && buffered {
-		x.relayBuffered()
+		x.relayBuffered(enc)
 		return
 	}
 	if err == nil {
-		err = x.relayBody()
+		err = x.relayBody(enc)
 	}
 	if err == nil {
-		err = x.downstream.finish(x.responseTrailers())
+		err = x.finishBody(enc, x.responseTrailers())
 	}
 	if err = x.endAttempt(err); err != nil {
 		x.abortResponse(err)
@@ -88,15 +102,13 @@ func (x *exchange) endAttempt(err error) error {
 	if err != nil && failure.ReasonOf(err) == failure.IncompleteResponse && x.grpcDeadlinePassed() {
 		err = failure.New(failure.GRPCDeadline, err)
 	}
-	result := node.Completed
+	result := x.resultOfStatus()
 	switch {
-	case x.route.isErrorStatus(x.status), err != nil &&
+	case result == node.Failed, err != nil &&
 		failure.ReasonOf(err) == failure.IncompleteResponse && failure.AmbiguousResponse(err) == nil:
 		result = node.Failed
 	case err != nil:
 		result = node.GaveUp
-	case x.status >= 300 && x.status < 500 && x.status != 304:
-		result = node.Rejected
 	}
 	if f := at.body.framingFaults(); f != 0 {
 		x.res.Close = true // do not reuse the connection
@@ -112,6 +124,17 @@ func (x *exchange) endAttempt(err error) error {
 	}
 	at.end(result)
 	return err
+}
+
+// resultOfStatus returns how a complete response with x.status counts for the member.
+func (x *exchange) resultOfStatus() node.Result {
+	switch {
+	case x.route.isErrorStatus(x.status):
+		return node.Failed
+	case x.status >= 300 && x.status < 500 && x.status != 304:
+		return node.Rejected
+	}
+	return node.Completed
 }
 
 // abortResponse ends an incomplete response so that the client notices.
@@ -141,8 +164,9 @@ const (
 	spliceThreshold = 32 << 10
 )
 
-// relayBody copies the response body to the client. The error is a *failure.Error.
-func (x *exchange) relayBody() error {
+// relayBody copies the response body to the client, through enc if that is not nil. The error is a
+// *failure.Error.
+func (x *exchange) relayBody(enc *compression.Writer) error {
 	at := &x.at
 	for bulkMode := false; ; {
 		m := at.conn
@@ -151,8 +175,7 @@ func (x *exchange) relayBody() error {
 		case err != nil:
 			return failure.New(failure.IncompleteResponse, err)
 		case len(p) > 0:
-			x.bytesSent += int64(len(p))
-			if err := x.downstream.write(p); err != nil {
+			if err := x.writeBody(enc, p); err != nil {
 				return err
 			}
 			if !m.Buffered() || len(m.Data()) > 0 {
@@ -164,13 +187,14 @@ func (x *exchange) relayBody() error {
 		if at.body.done() {
 			return nil
 		}
-		// Coalesce HTTP/2 frames while more data is ready, to save TLS records and system calls.
-		if coalesce := bulkMode && x.isHTTP2 && m.TCP() != nil && m.Peek() == socket.PeekData; !coalesce {
-			if err := x.downstream.flush(); err != nil {
+		// While more data is ready, coalesce it. Larger blocks compress better, and larger HTTP/2
+		// frames save TLS records and system calls.
+		if coalesce := (enc != nil || bulkMode && x.isHTTP2) && x.memberHasMoreData(); !coalesce {
+			if err := x.flushBody(enc); err != nil {
 				return err
 			}
 		}
-		if out := x.spliceTarget(); out != nil {
+		if out := x.spliceTarget(); out != nil && enc == nil {
 			paused, err := x.splice(out)
 			if err != nil {
 				return err

@@ -41,6 +41,7 @@ type Rules struct {
 	Buffer       Buffering
 
 	RequestFields, ResponseFields []Field
+	Responses                     *ResponseRules // may be nil
 }
 
 // Inheritance says whether a route keeps the access rules of the routes that its requests would
@@ -87,7 +88,7 @@ func (r Rate) Check() error {
 func (r *Rules) IsZero() bool {
 	return r.Inherit == InheritDefault && r.Deny == nil && r.Allow == nil &&
 		!r.ClientCert && r.Rate == Rate{} && r.Users == "" && r.MaxBody == 0 && r.ResponseHead == 0 &&
-		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0
+		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0 && r.Responses == nil
 }
 
 // Listener holds the per-listener settings that affect routing and responses.

@@ -80,6 +80,10 @@ type Site struct {
 	MaxBody    int64      // maximum request body size in bytes; 0: no limit
 	Limits     *h1.Limits // for request and response headers; nil: the defaults of package h1
 
+	Responses *ResponseRules // for all routes; may be nil
+	// ForwardStatus is, by farm, the status for pages from its fallback URLs (see node.Forwards).
+	ForwardStatus map[string]int
+
 	BufferDir   string // for the files of [Rules.Buffer]; "": the temporary directory
 	BufferMax   int64  // bytes on disk per body. 0: DefaultBufferMax
 	BufferTotal int64  // bytes on disk in total. 0: DefaultBufferTotal

@@ -88,6 +88,11 @@ var findingKinds = []findingKind{
 		fix: "Check the application on that member.",
 	},
 	{
+		name:    "error_page",
+		meaning: "The file of an error page is unreadable or too large, so the page is not used.",
+		fix:     "Fix the file. See [error pages](error-pages.md).",
+	},
+	{
 		name:    "farm",
 		meaning: "A route's farm has no members, or none is available.",
 		fix:     "Check the farm name, the health checks and the drain state.",

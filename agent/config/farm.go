@@ -24,6 +24,8 @@ type Farm struct {
 	ExpectUpdate time.Duration
 	Forwards     node.Forwards // fallbacks while the farm is off or down. Default: none
 	Check        Check         // this agent's active health check of each member
+	// ForwardStatus replaces the status of a page from a fallback URL. Default: 0, unchanged.
+	ForwardStatus int
 }
 
 const (
@@ -77,6 +79,7 @@ func (p *parser) readFarm(s *section) {
 		urls[i] = m.URL
 	}
 	f.Reach = p.readConnectionSettings(s, urls...)
+	p.readForwardStatus(s, &f)
 	p.cfg.Farm = append(p.cfg.Farm, f)
 	p.memberTables = append(p.memberTables, members)
 	s.ReportUnknownKeys()

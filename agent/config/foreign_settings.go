@@ -25,8 +25,13 @@ var foreignSettings = []struct{ keys, instead string }{
 			"primary farm",
 	},
 	{
-		"error_page error_file maintenance",
-		"set forward_down or forward_off to a farm or a URL in the [[farm]]",
+		"error_page error_file error_document maintenance",
+		`set error_pages = { 503 = "/etc/backhand/sorry.html" } in [proxy] or the [[route]]`,
+	},
+	{"proxy_intercept_errors proxy_error_override", "set intercept_errors in [proxy] or the [[route]]"},
+	{
+		"gzip gzip_types gzip_min_length zstd compress compression encode",
+		"set compress, compress_types and compress_min_size in [proxy] or the [[route]]",
 	},
 	{"down disabled", "use 'backhand set' to disable a server, or 'backhand drain' to drain a node"},
 	{
@@ -133,8 +138,7 @@ var foreignSettings = []struct{ keys, instead string }{
 	{"access_log custom_log log_file log_format", "set access and format in [log]"},
 	{"stats metrics dashboard", "the status page and the metrics are served below path in [status]"},
 	{
-		"gzip compress compression encode cache proxy_cache root try_files file_server " +
-			"fastcgi_pass",
+		"cache proxy_cache root try_files file_server fastcgi_pass",
 		"not supported; configure it on the web server behind backhand",
 	},
 	{"multicast multicast_stats accept_stats", "set send and accept in [gossip]"},

@@ -8,6 +8,7 @@ import (
 
 	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
+	"backhand/proxy"
 )
 
 // MaxFileSize is the maximum size of a configuration file in bytes.
@@ -104,7 +105,8 @@ type parser struct {
 	networkFiles map[string]networkFile // by path
 	userFiles    map[string]bool        // the htpasswd files that were checked
 	farms        farmIndex
-	routePaths   map[string]bool // see hasLongerRoute
+	routePaths   map[string]bool             // see hasLongerRoute
+	errorPages   map[string]*proxy.ErrorPage // by path; nil if unusable
 
 	// The parsed tables give line numbers to the cross-table checks. The slices are parallel to
 	// those in cfg.

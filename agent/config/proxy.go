@@ -44,6 +44,8 @@ type Proxy struct {
 	BufferDir   string // for the temporary files of buffered bodies. "": node.state_dir
 	BufferMax   int64  // bytes on disk per body
 	BufferTotal int64  // bytes on disk in total
+
+	Responses *proxy.ResponseRules // error pages and compression; may be nil
 }
 
 // maxHeaderBytesLimit caps proxy.max_head, because every connection can hold that much memory.
@@ -80,6 +82,7 @@ func (p *parser) readProxy(s *section) {
 	x.BufferDir = p.readBufferDir(s)
 	x.BufferMax = s.Size("buffer_max", proxy.DefaultBufferMax, 64<<10, 1<<50)
 	x.BufferTotal = s.Size("buffer_total", proxy.DefaultBufferTotal, 64<<10, 1<<50)
+	x.Responses = p.readResponseRules(s)
 	s.ReportUnknownKeys()
 }
 
@@ -105,7 +108,7 @@ func (x *Proxy) Site() *proxy.Site {
 		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
 		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
 		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader,
-		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal,
+		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal, Responses: x.Responses,
 		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
 	}
 }

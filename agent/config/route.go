@@ -531,7 +531,8 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 // ruleKeys are the settings that make a route useful without a farm.
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
-	"buffer", "deny", "inherit", "chain",
+	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
+	"compress_min_size",
 }
 
 // readRules reads a route's access rules, limits and header edits.
@@ -540,7 +541,8 @@ func (p *parser) readRules(s *section) proxy.Rules {
 		Inherit: readInherit(s), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
-		Buffer: proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
+		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
+		Responses: p.readResponseRules(s),
 	}
 	var allowOK, denyOK bool
 	r.Allow, allowOK = p.readClientNetworks(s, "allow")

@@ -150,6 +150,7 @@ func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	top.linkChildren(new(int))
 	c.dialect = dialects[c.Format]
 	c.dialect.convert(c, top)
+	c.convertResponseRules(top)
 	if err := c.finalizeRoutes(top); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}

@@ -1,0 +1,240 @@
+package convert
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// convertResponseRules adds error pages and compression to the rules whose requests no longer pass
+// through the web server.
+func (c *converter) convertResponseRules(top *directive) {
+	if !top.contains("error_page errordocument errorfile proxy_intercept_errors proxyerroroverride " +
+		"gzip compression *outputfilter*") {
+		return
+	}
+	files := map[pageURL]string{}
+	for _, r := range c.allRules() {
+		if r.viaLocalServer || r.deniesAll {
+			continue
+		}
+		proxied := r.get("farm")+r.get("to") != ""
+		switch c.Format {
+		case "nginx":
+			convertNginxErrorPages(r, proxied, files)
+		case "apache":
+			c.convertApacheErrorPages(r, proxied)
+		case "haproxy":
+			c.convertHAProxyErrorPages(r, top)
+		}
+		if proxied {
+			c.convertCompression(r)
+		}
+	}
+}
+
+const (
+	reasonPageNotAFile = "an error page must be a static file: set error_pages, or forward_down and " +
+		"forward_status for a URL"
+	reasonPageStatus = "error pages keep the status, which must be from 400 to 599"
+)
+
+// dynamicPageExtensions mark files that a web server executes. Sending one would reveal its source.
+var dynamicPageExtensions = regexp.MustCompile(`(?i)\.(php\d*|phtml|shtml|var|cgi|pl|py|aspx?|jsp)$`)
+
+// setErrorPage sets the rule's page for a status, replacing an earlier one. file is "" if the page
+// is not a file.
+func (r *rule) setErrorPage(status, file string, d *directive) {
+	r.removeErrorPage(status)
+	switch n, err := strconv.ParseUint(status, 10, 16); {
+	case err != nil || n < 400 || n > 599:
+		d.addNote(NotConverted, reasonPageStatus)
+	case file == "" || strings.ContainsAny(file, "$?") || dynamicPageExtensions.MatchString(file):
+		d.addNote(NotConverted, reasonPageNotAFile)
+	default:
+		r.set("error_pages."+status, tomlString(file), d)
+		d.setDefaultNote(NotNeeded, reasonOverridden)
+	}
+}
+
+func (r *rule) removeErrorPage(status string) {
+	r.entries = slices.DeleteFunc(slices.Clone(r.entries), func(e *tableEntry) bool {
+		return e.key == "error_pages."+status
+	})
+}
+
+// interceptErrors makes the rule's pages apply to members' responses too, if it has any.
+func (r *rule) interceptErrors(d *directive) {
+	d.setDefaultNote(NotNeeded, "no error page is converted for it")
+	for _, e := range r.entries {
+		if strings.HasPrefix(e.key, "error_pages.4") {
+			d.addNote(Approximated, "only 5xx responses of members are replaced")
+		} else if strings.HasPrefix(e.key, "error_pages.5") {
+			r.set("intercept_errors", "true", d)
+		}
+	}
+}
+
+// pageURL is a URL path in an nginx server block. Its file is looked up once for all locations.
+type pageURL struct {
+	server *directive
+	path   string
+}
+
+func convertNginxErrorPages(r *rule, proxied bool, files map[pageURL]string) {
+	if !proxied && !r.returnsErrorStatus() || len(r.scope) < 2 {
+		return
+	}
+	// The first directive for a status wins.
+	for _, d := range slices.Backward(r.scope.findInnermost("error_page")) {
+		last := len(d.args) - 1
+		if last < 1 || strings.HasPrefix(d.arg(last-1), "=") {
+			d.addNote(NotConverted, reasonPageStatus)
+			continue
+		}
+		url := pageURL{r.scope[1], d.arg(last)}
+		file, known := files[url]
+		if !known {
+			file = nginxFileFor(r.scope[:2], url.path)
+			files[url] = file
+		}
+		for _, status := range d.args[:last] {
+			if proxied || status == r.get("answer") {
+				r.setErrorPage(status, file, d)
+			}
+		}
+	}
+	if d := r.scope.findEffective("proxy_intercept_errors"); proxied && d.matches("*/on") {
+		r.interceptErrors(d)
+	} else if d.matches("*/off") {
+		d.setDefaultNote(NotNeeded, "")
+	}
+}
+
+// nginxFileFor returns the file that a server block sends for a URL path, or "".
+func nginxFileFor(server scope, uri string) string {
+	if !strings.HasPrefix(uri, "/") {
+		return ""
+	}
+	in, prefix := server, ""
+	if location := nginxLocationFor(server[1], uri); location != nil {
+		if location.findAll("*_pass return rewrite try_files location if") != nil {
+			return ""
+		}
+		in = server.with(location)
+		_, prefix = parseLocation(location)
+	}
+	d := in.findEffective("root alias")
+	switch rest, isBelow := strings.CutPrefix(uri, prefix); {
+	case !path.IsAbs(d.arg(0)): // relative to a directory that was compiled into nginx
+		return ""
+	case d.name == "root":
+		return path.Join(d.arg(0), uri)
+	case isBelow:
+		return path.Clean(d.arg(0) + rest)
+	}
+	return ""
+}
+
+// nginxLocationFor returns the server's location for a URL path, or nil.
+func nginxLocationFor(server *directive, uri string) *directive {
+	var longest, firstRegexp *directive
+	longestKind, longestPath := "", ""
+	for _, d := range server.findAll("location") {
+		switch kind, text := parseLocation(d); {
+		case kind == "=" && text == uri:
+			return d
+		case (kind == "" || kind == "^~") && strings.HasPrefix(uri, text) && len(text) > len(longestPath):
+			longest, longestKind, longestPath = d, kind, text
+		case strings.HasPrefix(kind, "~") && firstRegexp == nil:
+			if kind == "~*" {
+				text = "(?i)" + text
+			}
+			if matches, _ := regexp.MatchString(text, uri); matches {
+				firstRegexp = d
+			}
+		}
+	}
+	if firstRegexp != nil && longestKind != "^~" {
+		return firstRegexp
+	}
+	return longest
+}
+
+func (c *converter) convertApacheErrorPages(r *rule, proxied bool) {
+	for _, d := range r.scope.findAll("errordocument") {
+		switch {
+		case !proxied && d.arg(0) != r.get("answer"):
+		case strings.EqualFold(d.arg(1), "default"):
+			r.removeErrorPage(d.arg(0))
+			d.setDefaultNote(NotNeeded, "")
+		default:
+			r.setErrorPage(d.arg(0), c.apacheFileFor(r.scope, d.arg(1)), d)
+		}
+	}
+	if d := r.scope.findEffective("proxyerroroverride"); proxied && d.matches("*/on") {
+		if r.interceptErrors(d); len(d.args) > 1 {
+			d.addNote(Approximated, "it applies to every 5xx status that has a page")
+		}
+	} else if d.matches("*/off") {
+		d.setDefaultNote(NotNeeded, "")
+	}
+}
+
+// apacheFileFor returns the file that Apache sends for a URL path, or "".
+func (c *converter) apacheFileFor(s scope, uri string) string {
+	if !strings.HasPrefix(uri, "/") {
+		return ""
+	}
+	covers := func(d *directive) bool { return len(d.args) > 1 && strings.HasPrefix(uri, d.arg(0)) }
+	handlers := s.findAll("proxypass scriptalias")
+	if i := slices.IndexFunc(handlers, covers); i >= 0 && handlers[i].arg(1) != "!" {
+		return ""
+	}
+	for _, block := range slices.Backward(s) {
+		for _, d := range block.findAll("alias") {
+			if covers(d) {
+				return c.absPath(d.arg(1) + strings.TrimPrefix(uri, d.arg(0)))
+			}
+		}
+	}
+	if roots := s.findAll("documentroot"); roots != nil {
+		return path.Join(c.absPath(roots[len(roots)-1].arg(0)), uri)
+	}
+	return ""
+}
+
+func (c *converter) convertHAProxyErrorPages(r *rule, top *directive) {
+	if r.get("redirect") != "" {
+		return
+	}
+	// The scope has the defaults twice, which must not override the frontend.
+	var sections scope
+	for _, section := range r.scope {
+		if !slices.Contains(sections, section) {
+			sections = append(sections, section)
+		}
+	}
+	for _, d := range sections.findAll("errorfile errorfiles") {
+		if d.name == "errorfile" {
+			c.convertErrorFile(r, d)
+			continue
+		}
+		for _, section := range top.findAll("http-errors") {
+			for _, e := range section.findAll("errorfile") {
+				if section.arg(0) == d.arg(0) && (len(d.args) == 1 || slices.Contains(d.argsFrom(1), e.arg(0))) {
+					section.isContainer, d.isContainer = true, true
+					c.convertErrorFile(r, e)
+				}
+			}
+		}
+	}
+}
+
+func (c *converter) convertErrorFile(r *rule, d *directive) {
+	if r.setErrorPage(d.arg(0), c.absPath(d.arg(1)), d); d.notes == nil {
+		d.addNote(Approximated, "only the file's body and Content-Type are used")
+	}
+}

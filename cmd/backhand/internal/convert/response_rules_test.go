@@ -1,0 +1,53 @@
+package convert
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestErrorPagesAndCompression(t *testing.T) {
+	const pass = " location / { proxy_pass http://10.0.0.1; }"
+	// In want, ... stands for anything.
+	for _, c := range []struct{ text, want, unwanted string }{
+		{
+			server("gzip on; gzip_types text/css; gzip_min_length 256; gzip_vary on;" + pass),
+			`compress = ["gzip"]...compress_types = ["text/css", "text/html"]...compress_min_size = "256B"`, "NOT CONVERTED",
+		},
+		{server("gzip on; location / { gzip off; proxy_pass http://10.0.0.1; }"), "NOT NEEDED", "compress ="},
+		{
+			server("error_page 502 503 /e.html; proxy_intercept_errors on; location = /e.html { root /www; internal; }" + pass),
+			`error_pages.502 = "/www/e.html"...error_pages.503 = "/www/e.html"...intercept_errors = true`, "NOT CONVERTED",
+		},
+		{
+			server("error_page 503 /e/m.html; location /e/ { alias /pages/; } location / { return 503; }"),
+			`answer = 503...error_pages.503 = "/pages/m.html"`, "NOT CONVERTED",
+		},
+		{server("root /www; error_page 502 /e.html;" + pass), "NOT CONVERTED...must be a static file", "error_pages.502"},
+		{server("error_page 502 /e/a.php; location /e/ { root /www; }" + pass), "must be a static file", "error_pages.502"},
+		{server("error_page 502 =200 /e/a; location /e/ { root /www; }" + pass), "keep the status", "error_pages.502"},
+		{
+			frontend("errorfile 503 /e/503.http\ncompression algo gzip\ncompression type text/ application/json"),
+			`error_pages.503 = "/e/503.http"...compress = ["gzip"]...["application/json", "text/*"]`, "NOT CONVERTED",
+		},
+		{
+			"http-errors e\nerrorfile 503 /e/503.http\n" + frontend("errorfiles e"),
+			`error_pages.503 = "/e/503.http"`, "NOT CONVERTED",
+		},
+		{
+			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 503 /e/a.html\nProxyErrorOverride On\nAddOutputFilterByType DEFLATE text/html"),
+			`error_pages.503 = "/www/e/a.html"...intercept_errors = true...compress_types = ["text/html"]`, "NOT CONVERTED",
+		},
+		{passed("ErrorDocument 503 \"Sorry\""), "NOT CONVERTED...must be a static file", "error_pages.503"},
+	} {
+		r, err := alone("f", c.text)
+		if err != nil {
+			t.Errorf("%s: %v", c.text, err)
+			continue
+		}
+		want := regexp.MustCompile("(?s)" + strings.ReplaceAll(regexp.QuoteMeta(c.want), `\.\.\.`, ".*"))
+		if !want.MatchString(r.TOML) || strings.Contains(r.TOML, c.unwanted) {
+			t.Errorf("want %s and no %s in\n%s", c.want, c.unwanted, r.TOML)
+		}
+	}
+}

@@ -1,0 +1,175 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// pagesOf returns rules with a page for each key, whose body is the name and the key.
+func pagesOf(t *testing.T, name string, keys ...string) *ResponseRules {
+	r := &ResponseRules{ErrorPages: map[string]*ErrorPage{}}
+	for _, key := range keys {
+		page, err := NewErrorPage("/"+name+".html", []byte(name+" "+key))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.ErrorPages[key] = page
+	}
+	return r
+}
+
+func siteWithPages(l *lab) *Site {
+	rules := func(r *ResponseRules) Rules { return Rules{Responses: r} }
+	return &Site{Responses: pagesOf(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
+		Route{Farm: "web", Chain: l.chain()},
+		Route{Path: "/empty", Farm: "none", Chain: l.chain()},
+		Route{Path: "/maintenance", Answer: 503, Rules: Rules{
+			Responses: pagesOf(l.t, "route", "5xx"), ResponseFields: []Field{{Name: "Retry-After", Value: "600"}},
+		}},
+		Route{Path: "/ping", Answer: 200},
+		Route{Path: "/denied", Rules: Rules{Allow: []netip.Prefix{}}},
+		Route{Path: "/login", Rules: Rules{Users: "/nonexistent"}},
+		Route{Path: "/empty/api", Rules: rules(&ResponseRules{ErrorPages: map[string]*ErrorPage{"5xx": nil}})},
+		Route{Path: "/intercept", Rules: rules(&ResponseRules{InterceptErrors: new(true)})},
+		Route{Path: "/intercept/not", Rules: rules(&ResponseRules{InterceptErrors: new(false)})},
+	), Listeners: []Listener{{BehindTLS: true}}, ResponseHead: time.Hour}
+}
+
+func failingServer(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/hang" {
+		<-r.Context().Done()
+		return
+	}
+	for name, value := range map[string]string{
+		"Retry-After": "7", "Set-Cookie": "a=b", "ETag": `"e"`, "Content-Encoding": "br", "Cache-Control": "max-age=60",
+	} {
+		w.Header().Set(name, value)
+	}
+	status, _ := strconv.Atoi(r.FormValue("status"))
+	w.WriteHeader(status)
+	_, _ = io.WriteString(w, "member")
+	if r.FormValue("endless") != "" {
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}
+}
+
+func TestErrorPages(t *testing.T) {
+	throughAgents(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
+		for _, tc := range []struct {
+			request      string
+			status       int
+			body, header string
+		}{
+			{request("GET", "/empty"), 503, "site 5xx", "Retry-After: 1"},
+			{request("GET", "/maintenance"), 503, "route 5xx", "Retry-After: 600"},
+			{request("HEAD", "/maintenance"), 503, "", "Content-Length: 9"},
+			{request("GET", "/denied"), 403, "site 4xx", ""},
+			{request("GET", "/login"), 401, "site 4xx", `Www-Authenticate: Basic realm="Restricted", charset="UTF-8"`},
+			{request("GET", "/", "no header"), 400, "site 4xx", ""},
+			{request("GET", "/ping"), 200, "", ""},
+			{request("GET", "/empty/api"), 503, "No member of farm \"none\" is available.\n", ""},
+			{request("POST", "/empty", "Content-Type: application/grpc"), 503, "No member of farm \"none\" is available.\n", ""},
+			{request("GET", "/?status=500"), 500, "member", ""},
+			{request("GET", "/intercept?status=404"), 404, "member", ""},
+			{request("GET", "/intercept/not?status=503"), 503, "member", ""},
+			{request("GET", "/intercept?status=503"), 503, "site 5xx", "Retry-After: 7"},
+			{request("HEAD", "/intercept?status=500"), 500, "", "Content-Length: 8"},
+			{request("GET", "/intercept?status=501&endless=1"), 501, "site 5xx", "Set-Cookie: a=b"},
+			// With two agents, the member's agent times out first and responds itself.
+			{request("GET", "/hang"), 504, "site 504", ""},
+		} {
+			r := l.send(tc.request)
+			name, value, _ := strings.Cut(tc.header, ": ")
+			if r.StatusCode != tc.status || r.body != tc.body || r.Header.Get(name) != value {
+				t.Errorf("%q: got %d %q with %v", tc.request, r.StatusCode, r.body, r.Header)
+			}
+			got := fmt.Sprint(r.Header["Content-Type"], r.Header["Cache-Control"], r.Header["Etag"], r.Header["Content-Encoding"])
+			if isPage := strings.HasPrefix(r.body, "site") || strings.HasPrefix(r.body, "route"); isPage &&
+				got != "[text/html; charset=utf-8] [no-store] [] []" {
+				t.Errorf("%q: the page has the headers %v", tc.request, r.Header)
+			}
+			if o := l.outcome(); o.Status != tc.status || o.Bytes != int64(len(tc.body)) {
+				t.Errorf("%q: logged as %d with %d bytes", tc.request, o.Status, o.Bytes)
+			}
+		}
+	})
+}
+
+func TestInterceptedErrorKeepsConnectionsAndCounts(t *testing.T) {
+	throughAgents(t, siteWithPages, failingServer, func(t *testing.T, l *lab) {
+		for range 3 {
+			res, err := (&http.Client{Transport: l.h2()}).Get("http://example.com/intercept?status=500")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if body, err := io.ReadAll(res.Body); string(body) != "site 5xx" || err != nil {
+				t.Errorf("got %q, %v", body, err)
+			}
+			_ = res.Body.Close()
+		}
+		if n, live := l.net.dialled(ownAddr), l.outcome().Member.Live; n != 1 || live.Outstanding() != 0 {
+			t.Errorf("%d connections to the web server, and %d requests in flight", n, live.Outstanding())
+		}
+	})
+}
+
+func TestForwardStatus(t *testing.T) {
+	for _, status := range []int{0, 503} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == "POST" {
+					w.WriteHeader(http.StatusMethodNotAllowed)
+					return
+				}
+				w.Header().Set("Cache-Control", "max-age=60")
+				w.Header().Set("ETag", `"e"`)
+				http.ServeContent(w, r, "", time.Time{}, strings.NewReader("sorry"))
+			}))
+			l.farms = []node.FarmInfo{farm("web", node.Standing{}, "", "http://"+ownAddr+"/sorry.html")}
+			s := l.toWeb()
+			s.ForwardStatus, s.Responses = map[string]int{"web": status}, pagesOf(t, "site", "5xx")
+			s.Responses.InterceptErrors = new(true)
+			l.agent("front", frontAddr, s)
+			for req, unchanged := range map[string]int{
+				request("GET", "/"): 200, request("GET", "/", `If-None-Match: "e"`): 304,
+				request("GET", "/", "Range: bytes=1-"): 206, request("POST", "/", "Content-Length: 1") + "a": 405,
+			} {
+				r := l.send(req)
+				if r.StatusCode != cmp.Or(status, unchanged) || l.outcome().Status != r.StatusCode || status != 0 &&
+					fmt.Sprint(r.Status, r.Header["Cache-Control"], r.Header["Etag"], r.body) != "503 Service Unavailable[no-store] []sorry" {
+					t.Errorf("forward_status %d, %q: got %s %q with %v", status, req, r.Status, r.body, r.Header)
+				}
+			}
+		})
+	}
+}
+
+func TestExplainShowsResponseRules(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s := siteWithPages(l)
+		s.Responses.Compress, s.Responses.CompressTypes = []string{"gzip"}, []string{"text/*"}
+		s.ForwardStatus = map[string]int{"web": 503}
+		h := l.agent("front", frontAddr, s)
+		for target, want := range map[string]string{
+			"/maintenance": "[{error_pages 4xx: /site.html proxy} {error_pages 5xx: /route.html route /maintenance}]",
+			"/intercept": "{error_pages 504: /site.html proxy} {error_pages 5xx: /site.html proxy} " +
+				"{intercept_errors true route /intercept} {forward_status 503 farm web} {compress gzip proxy} " +
+				"{compress_types text/* proxy} {compress_min_size 1KiB proxy}]",
+			"/empty/api": "{error_pages 5xx: (built-in) route /empty/api}",
+		} {
+			if got := fmt.Sprint(h.Explain(Question{Host: "a", Target: target}).Rules); !strings.Contains(got, strings.TrimPrefix(want, "[")) {
+				t.Errorf("%s: got %s, want %s", target, got, want)
+			}
+		}
+	})
+}
