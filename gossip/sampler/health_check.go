@@ -79,10 +79,12 @@ func (o *Origin) dialWithRetry(ctx context.Context, addr string) (net.Conn, erro
 		return o.dialUnix(ctx, file)
 	}
 	deadline, _ := ctx.Deadline() // set by Probe
-	first, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
+	retryAt := time.Now().Add(time.Until(deadline) / 3)
+	first, cancel := context.WithDeadline(ctx, retryAt)
 	defer cancel()
 	conn, err := o.cfg.Dial(first, "tcp", addr)
-	if err == nil || first.Err() == nil || ctx.Err() != nil {
+	// Package net enforces the deadline itself, and often returns before first.Err is set.
+	if err == nil || time.Now().Before(retryAt) || ctx.Err() != nil {
 		return conn, err
 	}
 	return o.cfg.Dial(ctx, "tcp", addr)

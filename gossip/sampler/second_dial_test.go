@@ -1,0 +1,33 @@
+package sampler
+
+import (
+	"context"
+	"net"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// net.Dialer sets the context's deadline on the socket, so a dial can time out before the context
+// reports an error.
+func TestSecondDialAfterSocketDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		web, dials := &fake{answer: response(200)}, 0
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if dials++; dials%2 == 1 {
+				deadline, _ := ctx.Deadline()
+				time.Sleep(time.Until(deadline))
+				return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
+			}
+			return web.Dial(ctx, network, addr)
+		}
+		o := newOrigin(t, OriginConfig{Check: "/health", Fall: 1, Rise: 1, Dial: dial})
+		for i := range 50 { // the order of two timers with the same deadline is random
+			o.Probe(t.Context())
+			if ready, reason := o.Ready(); !ready {
+				t.Fatalf("check %d failed: %s", i+1, reason)
+			}
+		}
+	})
+}
