@@ -26,7 +26,10 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	a.keys = &keyManager{agent: a}
 	a.certs = a.newCertificates()
 	a.transports = &transportManager{gossip: a.gossip, config: a.config.Load, log: a.log}
-	a.healthChecks = &healthChecker{store: a.farmStore, dnsCache: a.dnsCache, snapshot: a.snapshot.Load}
+	a.healthChecks = &healthChecker{
+		store: a.farmStore, dnsCache: a.dnsCache,
+		snapshot: a.snapshot.Load, requestSnapshot: a.requestSnapshot, waitForSnapshot: a.waitForSnapshot,
+	}
 	a.ports = &listeners.Ports{Log: a.log, Problems: &a.problems, Announce: a.opt.Announce, Inherited: a.opt.Inherited}
 	a.mirrors = &mirror.Set{Store: a.farmStore, DNSCache: a.dnsCache, TLS: newClientTLS, Log: a.log}
 	a.athenaAPI = athenaapi.New(&athenaapi.Agent{

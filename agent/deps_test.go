@@ -74,6 +74,7 @@ var arrows = map[string]string{
 	"agent/internal/acme":      "agent/internal/channel agent/internal/component gossip/node status",
 	"agent/internal/dnscache":  "",
 	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
+	"agent/internal/replica":   "gossip/node",
 	"agent/internal/sharedip":  "gossip/node",
 	"agent/internal/spelling":  "",
 	"agent/internal/statefile": "",
@@ -82,7 +83,7 @@ var arrows = map[string]string{
 	"agent/internal/component": "agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
 	"agent/internal/listeners": "agent/config agent/internal/upgrade agent/internal/component proxy status",
-	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component candidacy gossip/node status/athena",
+	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/replica candidacy gossip/node status/athena",
 	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
 	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
@@ -90,7 +91,7 @@ var arrows = map[string]string{
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
 	"agent/config": "agent/config/internal/document candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/channel " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
 		"proxy proxy/h1 status status/athena",

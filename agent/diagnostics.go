@@ -169,7 +169,7 @@ func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.
 func (a *Agent) diagnoseMember(ctx context.Context, m *node.Member, overdue bool) Trial {
 	ctx, cancel := context.WithTimeout(ctx, probes.Timeout)
 	defer cancel()
-	t := Trial{What: fmt.Sprintf("%s (%s)", m.Name, m.HostPort())}
+	t := Trial{What: fmt.Sprintf("%s (%s)", m.Name, cmp.Or(m.Replica().Addr, m.HostPort()))}
 	switch err := a.handler.Probe(ctx, m); {
 	case err == nil:
 	case overdue:

@@ -9,6 +9,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/replica"
 	"backhand/status"
 )
 
@@ -37,7 +38,9 @@ func configuredHosts(cfg *config.Config) (hosts []string) {
 	}
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
-			add(m.URL)
+			if !replica.IsSRV(m.URL) {
+				add(m.URL)
+			}
 		}
 	}
 	for _, m := range cfg.Mirror {
@@ -69,6 +72,8 @@ func dnsFindings(cache *dnscache.Cache) []status.Finding {
 		at := "no known address"
 		if len(t.Addrs) > 0 {
 			at = fmt.Sprintf("last at %v", t.Addrs[0])
+		} else if len(t.Services) > 0 {
+			at = "last at " + t.Services[0].Target
 		}
 		list = append(list, fmt.Sprintf("%s (%s)", t.Host, at))
 	}

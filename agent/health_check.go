@@ -1,12 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"net"
 	"net/netip"
 	"net/url"
 	"sync"
@@ -16,45 +17,47 @@ import (
 	"backhand/agent/farm"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/replica"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
 
-// healthChecker runs the active health checks of physicals (check in [[farm]]).
+// healthChecker runs the active health checks of physicals (check in [[farm]]), and tracks the
+// replicas of those that have a host name. Results are not shared with other agents.
 type healthChecker struct {
 	component.Base
-	store    *farm.Store
-	dnsCache *dnscache.Cache
-	snapshot func() *node.Snapshot
-	checks   []*healthCheck
+	store                            *farm.Store
+	dnsCache                         *dnscache.Cache
+	snapshot                         func() *node.Snapshot
+	requestSnapshot, waitForSnapshot func()
+
+	inherited     []savedReplicas // from the old process, until the first commit
+	stopFollowing func()          // stops followNames; nil if it is not running
+
+	mu      sync.Mutex // guards the fields below, and the state of members and their checks
+	group   *component.Group
+	members map[physicalID]*monitoredMember
+	pacers  map[string]*checkPacer // by farm
 }
 
-func (cs *healthChecker) Prepare(_, cfg *config.Config) (component.Change, error) {
-	next, err := newHealthChecks(cfg, cs.checks, cs.dnsCache)
-	return component.Change{Commit: func(g *component.Group) {
-		for _, c := range cs.checks {
-			if findEqualCheck(next, c) != c {
-				c.stop(cs.store)
-			}
-		}
-		cs.checks = next
-		for _, c := range next {
-			if c.cancel == nil {
-				c.cancel = g.Go(func(ctx context.Context) { c.run(ctx, cs.store, cs.allDown) })
-			}
-		}
-	}}, err
+// physicalID identifies a physical within a farm.
+type physicalID struct{ farm, name string }
+
+// monitoredMember is a physical that has a health check, a host name or both.
+type monitoredMember struct {
+	key   healthCheckKey
+	roots *x509.CertPool
+	url   *url.URL
+	// newOrigin prepares the check of the replica at addr or, for "", of the member as a whole.
+	newOrigin func(addr string) (*sampler.Origin, error)
+
+	checks map[string]*healthCheck // by the argument of newOrigin; nil until started
+	nameState
 }
 
-// healthCheck periodically checks one physical. Its results are not shared with other agents.
+// healthCheck periodically checks a physical or one of its replicas.
 type healthCheck struct {
-	key    healthCheckKey
-	roots  *x509.CertPool
-	origin *sampler.Origin
-	cancel context.CancelFunc // nil until started
-
-	mu         sync.Mutex
-	stopped    bool
+	cancel     context.CancelFunc
 	reported   bool // at least one result was stored
 	failReason string
 }
@@ -73,100 +76,171 @@ const (
 	maxCheckTimeout = 10 * time.Second
 )
 
-// newHealthChecks creates the checks for cfg. Unchanged checks in old are reused with their state.
-func newHealthChecks(cfg *config.Config, old []*healthCheck, cache *dnscache.Cache) (all []*healthCheck, err error) {
-	for _, f := range cfg.Farm {
-		for _, m := range f.Member {
-			if !f.Check.On() {
+func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, error) {
+	next := map[physicalID]*monitoredMember{}
+	for i := range cfg.Farm {
+		f := &cfg.Farm[i]
+		for _, p := range f.Member {
+			if !f.Check.On() && !replica.HasHostName(p.URL) {
 				continue
 			}
-			c := &healthCheck{roots: f.Reach.Identity.Roots, key: healthCheckKey{
-				farm: f.Name, name: m.Name, url: m.URL.String(), serverName: f.Reach.Identity.ServerName, check: f.Check,
-				sendProxy: f.Reach.SendProxy, clientCert: clientCertificateKey(f.Reach.Identity),
-			}}
-			if before := findEqualCheck(old, c); before != nil {
-				all = append(all, before)
-				continue
+			m := newMonitoredMember(f, p, cfg.Hide, cs.dnsCache)
+			if _, err := m.newOrigin(""); err != nil {
+				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}
-			c.origin, err = sampler.NewOrigin(sampler.OriginConfig{
-				Farm: f.Name, URL: m.URL, Check: f.Check.Path, TLS: healthCheckTLSConfig(f.Reach.Identity, m.URL), Dial: healthCheckDialer(f.Reach, m.URL, cache),
-				Timeout: min(max(f.Check.Interval, minCheckTimeout), maxCheckTimeout), Fall: f.Check.Fall, Rise: f.Check.Rise,
-				Good: f.Check.Status.Has, Host: f.Check.Host, Hide: cfg.Hide,
-			})
-			if err != nil {
-				return nil, fmt.Errorf("health check for member %q of farm %q: %w", m.Name, f.Name, err)
-			}
-			all = append(all, c)
+			next[physicalID{f.Name, p.Name}] = m
 		}
 	}
-	return all, nil
+	if old != nil {
+		cs.awaitSRVRecords(next)
+	}
+	return component.Change{Commit: func(g *component.Group) {
+		cs.replaceMembers(g, next)
+		cs.startFollowing(g, old == nil)
+	}}, nil
 }
 
-// findEqualCheck returns the check in list that is configured like c, or nil.
-func findEqualCheck(list []*healthCheck, c *healthCheck) *healthCheck {
-	for _, o := range list {
-		if o.key == c.key && o.roots.Equal(c.roots) {
-			return o
+func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache) *monitoredMember {
+	check, reach := f.Check, f.Reach
+	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
+		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
+		sendProxy: reach.SendProxy, clientCert: clientCertificateKey(reach.Identity),
+	}}
+	if check.Path == "" {
+		hide = nil // there is no path to redact, and hide would retain the whole configuration
+	}
+	m.newOrigin = func(addr string) (*sampler.Origin, error) {
+		cfg := sampler.OriginConfig{
+			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
+			Dial: healthCheckDialer(reach, m.url, cache), Timeout: min(max(check.Interval, minCheckTimeout), maxCheckTimeout),
+			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: hide,
+		}
+		if addr != "" { // the URL still supplies the Host header and the TLS server name
+			dial := healthCheckDialer(reach, &url.URL{Host: addr}, cache)
+			cfg.URL = replica.URL(m.url, addr)
+			cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, addr) }
+		}
+		return sampler.NewOrigin(cfg)
+	}
+	return m
+}
+
+// replaceMembers makes next current. Unchanged members keep their checks and results, and those
+// with an unchanged URL keep their replicas.
+func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]*monitoredMember) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	for id, old := range cs.members {
+		m := next[id]
+		if m != nil && m.key == old.key && m.roots.Equal(old.roots) {
+			next[id] = old
+			continue
+		}
+		for addr := range old.checks {
+			cs.stopCheck(old, addr)
+		}
+		if m != nil && m.key.url == old.key.url {
+			m.replicas = old.replicas.Clone()
+			m.replicas.ForgetResults()
 		}
 	}
-	return nil
-}
-
-// allDown reports whether a farm has only last-resort members, whose checks get no response.
-func (cs *healthChecker) allDown(farm string) bool {
-	f := cs.snapshot().Farm(farm)
-	return f != nil && len(f.LastResort(time.Now())) > 0
-}
-
-// run checks the member until ctx is done. A random initial delay spreads the checks of many
-// members. It checks more often while the whole farm is down.
-func (c *healthCheck) run(ctx context.Context, store *farm.Store, allDown func(farm string) bool) {
-	component.Sleep(ctx, rand.N(min(c.key.check.Interval, time.Second)))
-	tick := time.NewTicker(c.key.check.Interval)
-	defer tick.Stop()
-	for ctx.Err() == nil {
-		c.origin.Probe(ctx)
-		if ctx.Err() == nil {
-			c.reportResult(store)
-		}
-		var soon <-chan time.Time
-		if allDown(c.key.farm) {
-			soon = time.After(sampler.SoonAgain)
-		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		case <-soon:
+	pacers := map[string]*checkPacer{}
+	for id := range next {
+		if pacers[id.farm] == nil {
+			pacers[id.farm] = cmp.Or(cs.pacers[id.farm], newCheckPacer(allDownFunc(cs.snapshot, id.farm)))
 		}
 	}
+	cs.group, cs.members, cs.pacers = g, next, pacers
+	cs.restoreReplicas()
+	for _, m := range next {
+		cs.syncChecks(m)
+	}
+	cs.requestSnapshot()
 }
 
-// reportResult passes the latest result to the store if it has changed.
-func (c *healthCheck) reportResult(store *farm.Store) {
-	_, reason := c.origin.Ready() // empty if healthy
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.stopped || reason == sampler.NotChecked || c.reported && reason == c.failReason {
+// syncChecks starts and stops checks so that m has one per replica, or one for the whole member.
+func (cs *healthChecker) syncChecks(m *monitoredMember) {
+	if !m.key.check.On() {
 		return
 	}
-	c.reported, c.failReason = true, reason
-	var err error
-	if reason != "" {
-		err = errors.New(reason)
+	wanted := map[string]bool{}
+	for _, r := range m.replicas.Replicas {
+		wanted[r.Addr] = true
 	}
-	store.Check(c.key.farm, c.key.name, err, time.Now())
+	if len(wanted) == 0 && !replica.IsSRV(m.url) {
+		wanted[""] = true
+	} else {
+		cs.store.Check(m.key.farm, m.key.name, nil, time.Now()) // replicas have their own results
+	}
+	for addr := range m.checks {
+		if !wanted[addr] {
+			cs.stopCheck(m, addr)
+		}
+	}
+	isFirst := m.checks == nil
+	if isFirst {
+		m.checks = map[string]*healthCheck{}
+	}
+	for addr := range wanted {
+		if m.checks[addr] == nil {
+			cs.startCheck(m, addr, !isFirst)
+		}
+	}
 }
 
-// stop ends the check and clears its failure, which nothing would update any more.
-func (c *healthCheck) stop(store *farm.Store) {
-	if c.cancel != nil {
-		c.cancel()
+// startCheck starts checking one address of m. An urgent check begins without the usual delay.
+func (cs *healthChecker) startCheck(m *monitoredMember, addr string, urgent bool) {
+	origin, err := m.newOrigin(addr)
+	if err != nil {
+		return // Prepare has validated the settings
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.stopped = true
-	if c.failReason != "" {
-		store.Check(c.key.farm, c.key.name, nil, time.Now())
+	if reason := m.replicas.Whole.Failure; addr == "" && reason != "" {
+		// The name is back to one address, which has failed as a replica.
+		cs.store.Check(m.key.farm, m.key.name, errors.New(reason), time.Now())
+	}
+	c, pacer := new(healthCheck), cs.pacers[m.key.farm]
+	m.checks[addr] = c
+	c.cancel = cs.group.Go(func(ctx context.Context) {
+		pacer.run(ctx, m.key.check, urgent, func() (down bool) {
+			origin.Probe(ctx)
+			_, reason := origin.Ready() // empty if healthy
+			if ctx.Err() != nil || reason == sampler.NotChecked {
+				return false
+			}
+			if !c.reported || reason != c.failReason {
+				c.reported, c.failReason = true, reason
+				cs.reportResult(m, addr, c)
+			}
+			return reason != ""
+		})
+	})
+}
+
+// reportResult stores the latest result of c, unless c has been stopped.
+func (cs *healthChecker) reportResult(m *monitoredMember, addr string, c *healthCheck) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if m.checks[addr] != c {
+		return
+	}
+	now := time.Now()
+	m.replicas.Report(addr, c.failReason, now)
+	switch {
+	case addr != "":
+		cs.requestSnapshot()
+	case c.failReason != "":
+		cs.store.Check(m.key.farm, m.key.name, errors.New(c.failReason), now)
+	default:
+		cs.store.Check(m.key.farm, m.key.name, nil, now)
+	}
+}
+
+// stopCheck ends a check and clears its failure, which nothing would update any more.
+func (cs *healthChecker) stopCheck(m *monitoredMember, addr string) {
+	m.checks[addr].cancel()
+	delete(m.checks, addr)
+	if addr == "" {
+		cs.store.Check(m.key.farm, m.key.name, nil, time.Now())
 	}
 }
 

@@ -71,10 +71,10 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	a.says(phys(`h=app01,f="%u"`), "up\n")
 
 	// The same check goes on over a reload; another one begins anew; and without one nothing is held against anybody.
-	before := a.healthChecks.checks[0]
-	gone := a.healthChecks.checks[1]
+	monitored := func(name string) *monitoredMember { return a.healthChecks.members[physicalID{"jobs", name}] }
+	before, gone := monitored("app01"), monitored("gone")
 	a.rewrite(text(path)) // gone is at another port
-	if a.healthChecks.checks[0] != before || a.healthChecks.checks[1] == gone {
+	if monitored("app01") != before || monitored("gone") == gone {
 		t.Error("the checks that go on are not those that stay the same")
 	}
 	ill.Store(true)

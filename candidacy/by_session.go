@@ -153,10 +153,10 @@ func (r *Request) pathParameters(name string) []string {
 
 // sessionOwner returns the candidate, or else the untried draining member, that value identifies.
 func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
-	if m := matchSessionValue(in, value); m != nil || req.Farm == nil {
+	if m := matchSessionValue(in, value, req.Client); m != nil || req.Farm == nil {
 		return m
 	}
-	m := matchSessionValue(req.Farm.Draining, value)
+	m := matchSessionValue(req.Farm.Draining, value, req.Client)
 	if m == nil || wasTried(m, req.tried) || (Age{Beats: maxDrainingMissedBeats}).exceededBy(m, req.Now) {
 		return nil
 	}
@@ -165,13 +165,9 @@ func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
 
 // matchSessionValue returns the first member whose token is value or whose address starts it. IPv6
 // is tried first; if no member matches, the first 8 digits may still be an IPv4 address.
-func matchSessionValue(members []*node.Member, value string) *node.Member {
+func matchSessionValue(members []*node.Member, value string, client netip.Addr) *node.Member {
 	if hash, ok := parseMemberToken(value); ok {
-		i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Hash == hash })
-		if i < 0 {
-			return nil
-		}
-		return members[i]
+		return matchMemberToken(members, hash, client)
 	}
 	for _, digits := range [...]int{32, 8} {
 		addr, ok := parseHexAddrPrefix(value, digits)
@@ -179,12 +175,37 @@ func matchSessionValue(members []*node.Member, value string) *node.Member {
 			continue
 		}
 		for _, m := range members {
-			if a, ok := m.Addr(); ok && a.Unmap() == addr {
+			if a, ok := m.Addr(); ok && a.Unmap() == addr || isReplicaAt(m, addr) {
 				return m
 			}
 		}
 	}
 	return nil
+}
+
+// matchMemberToken returns the member with the given hash or, failing that, another address of the
+// same physical. It returns nil if there is neither.
+func matchMemberToken(members []*node.Member, hash uint64, client netip.Addr) (best *node.Member) {
+	if i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Hash == hash }); i >= 0 {
+		return members[i]
+	}
+	var highest uint64
+	for _, m := range members {
+		if a := m.Affinity(hash, client); a > highest {
+			best, highest = m, a
+		}
+	}
+	return best
+}
+
+// isReplicaAt reports whether m is the replica of a host name at addr.
+func isReplicaAt(m *node.Member, addr netip.Addr) bool {
+	text := m.Replica().Addr
+	if text == "" || text[0] != '[' && strings.Trim(text, "0123456789.:") != "" {
+		return false // parsing the target of an SRV record would allocate an error
+	}
+	at, err := netip.ParseAddrPort(text)
+	return err == nil && at.Addr() == addr
 }
 
 // parseHexAddrPrefix parses the given number of leading hex digits as an IP address.

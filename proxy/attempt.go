@@ -81,6 +81,7 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 		at.reach = &x.site.defaultReach
 	default:
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort(), Farm: d.member.Farm}
+		at.dest.Via = d.member.Replica().Addr
 		at.dest.SetScheme(d.member.URL.Scheme)
 		at.reach = x.site.physicalsReach(d.member.Farm)
 	}

@@ -438,7 +438,8 @@ func (s *site) pinToCookieMember(
 
 // memberByName returns the named member and whether it accepts pinned requests. It returns nil for
 // one that this front does not know (yet). If several share the name, such as a reinstalled host
-// and its old entry, it prefers the first that accepts requests and is reachable.
+// and its old entry, it prefers the first that accepts requests and is reachable. Among the
+// replicas of a physical it prefers untried ones, and the client's address decides between equals.
 func (s *site) memberByName(name string, farm *node.Farm, sc *decisionScratch) (best *node.Member, accepts bool) {
 	rank := -1
 	for _, m := range farm.Members {
@@ -452,11 +453,20 @@ func (s *site) memberByName(name string, farm *node.Farm, sc *decisionScratch) (
 				r = 2
 			}
 		}
-		if r > rank {
+		isReplica := m.Replica().Addr != ""
+		if t && isReplica && !sc.wasTried(m) {
+			r += 2
+		}
+		if r > rank || r == rank && isReplica && replicaRank(m, sc) > replicaRank(best, sc) {
 			best, accepts, rank = m, t, r
 		}
 	}
 	return best, accepts
+}
+
+// replicaRank orders the replicas of a physical for the request's client.
+func replicaRank(m *node.Member, sc *decisionScratch) uint64 {
+	return m.Affinity(m.Hash^1, sc.req.Client) // as for a session on an address that is gone
 }
 
 // acceptsPinned reports whether the member is eligible or draining.

@@ -320,7 +320,7 @@ func newMarks(in []candidacy.Mark) []Mark {
 
 func newMark(m *node.Member, note string) Mark {
 	return Mark{
-		Name: node.Printable(m.Name), Address: node.Printable(m.HostPort()), Self: m.Self,
+		Name: node.Printable(m.Name), Address: node.Printable(cmp.Or(m.Replica().Addr, m.HostPort())), Self: m.Self,
 		Note: node.Printable(note),
 	}
 }

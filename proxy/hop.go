@@ -210,7 +210,7 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 	if m.Answers() {
 		from = h.cfg.LocalAddr()
 	}
-	conn, err := dial(ctx, from, m.HostPort())
+	conn, err := dial(ctx, from, cmp.Or(m.Replica().Addr, m.HostPort()))
 	if err != nil {
 		return err
 	}

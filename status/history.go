@@ -56,11 +56,12 @@ type historyPoint struct {
 type memberKey struct {
 	id             node.ID
 	farm, physical string
+	replica        string
 }
 
 func newMemberKey(m *node.Member) memberKey {
 	if m.Node == nil {
-		return memberKey{farm: m.Farm, physical: m.Name}
+		return memberKey{farm: m.Farm, physical: m.Name, replica: m.Replica().Addr}
 	}
 	return memberKey{id: m.Node.ID, farm: m.Farm}
 }

@@ -184,12 +184,17 @@ func (r memberList) onePerNode() memberList {
 	return out
 }
 
-// countPhysicals counts distinct physicals. One that is in several farms counts once.
+// physicalKey identifies a physical, or one of its replicas, across farms.
+type physicalKey struct{ name, replica string }
+
+func newPhysicalKey(m *node.Member) physicalKey { return physicalKey{m.Name, m.Replica().Addr} }
+
+// countPhysicals counts distinct physicals and replicas. One that is in several farms counts once.
 func (r memberList) countPhysicals() int {
-	names := map[string]bool{}
+	names := map[physicalKey]bool{}
 	for i := range r {
 		if r[i].member.Node == nil {
-			names[r[i].member.Name] = true
+			names[newPhysicalKey(r[i].member)] = true
 		}
 	}
 	return len(names)

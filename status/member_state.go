@@ -250,12 +250,12 @@ func agentState(s node.State) State {
 func countStates(all memberList, others *node.Others) []Count {
 	order := allStates()
 	n := make([]uint64, len(order))
-	worst, physicals := 0, map[string]int{} // by name, to merge across farms
+	worst, physicals := 0, map[physicalKey]int{}
 	for i := range all {
 		at, state := all[i].member.Node, slices.Index(order, all[i].faults.state())
 		if at == nil {
-			name := all[i].member.Name
-			physicals[name] = max(physicals[name], state)
+			key := newPhysicalKey(all[i].member)
+			physicals[key] = max(physicals[key], state)
 			continue
 		}
 		worst = max(worst, state)

@@ -98,10 +98,7 @@ func (s *physicalMetrics) collectStats(e *metricEmitter, members memberList, now
 		if len(stats) == 0 {
 			continue
 		}
-		id := ""
-		if m.member.Node != nil {
-			id = m.member.Node.ID.String()
-		}
+		id := memberID(m.member)
 		for _, st := range stats {
 			if series == maxStatSeries || !names[st.Name] && len(names) == maxStatNames {
 				omitted++

@@ -303,6 +303,9 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 		Down: "is down", Stale: "is silent", Out: "sends no statistics", Unreachable: "is unreachable",
 	}
 	name := shortenName(c.Members[0])
+	if lost[0].member.Replica().Addr != "" {
+		name = "an address of " + name
+	}
 	c.Text, c.resolvedText = name+" "+cmp.Or(phrases[lost[0].state()], "is unavailable"), name+" was recently unavailable"
 	return c
 }

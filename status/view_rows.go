@@ -1,9 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 type Row struct {
 	Entry     int    `json:"entry"` // index among all rows; this node is 0 if it sends beats
 	Name      string `json:"name"`
-	ID        string `json:"id,omitempty"`      // node ID
+	ID        string `json:"id,omitempty"`      // node ID, or the number of a replica
 	Version   string `json:"version,omitempty"` // agent version, if announced
 	Zone      string `json:"zone,omitempty"`
 	Farm      string `json:"farm"` // empty for a node that serves no farm
@@ -115,7 +117,7 @@ func (e memberEntry) newRow(now time.Time) Row {
 	r.Active, r.Streams, r.Queued = m.Counts()
 	r.Demoted = !m.Demoted.IsZero()
 	if m.Node == nil {
-		r.Address = sanitize(m.HostPort())
+		r.ID, r.Address = memberID(m), sanitize(cmp.Or(m.Replica().Addr, m.HostPort()))
 		if m.URL.Scheme == "https" {
 			r.Address = "https://" + r.Address
 		}
@@ -127,6 +129,17 @@ func (e memberEntry) newRow(now time.Time) Row {
 		r.Service, r.Weight = newService(m.Service), finiteOrZero(m.Service.Weight)
 	}
 	return r
+}
+
+// memberID returns the value that tells members with the same name apart, or "" if none is needed.
+func memberID(m *node.Member) string {
+	switch {
+	case m.Node != nil:
+		return m.Node.ID.String()
+	case m.Replica().Number > 0:
+		return strconv.Itoa(m.Replica().Number)
+	}
+	return ""
 }
 
 func (r *Row) fillNode(n *node.Node, age time.Duration) {

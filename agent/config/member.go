@@ -14,8 +14,9 @@ import (
 // all farms that list the same name share them.
 type Physical struct {
 	Name string
-	// URL is a [node.SocketURL] or an http, https or h2c URL with an explicit port. Its optional
-	// path has no trailing slash and is prepended to each request path.
+	// URL is a [node.SocketURL] or an http, https or h2c URL with an explicit port, or without
+	// one if its host is the name of SRV records. Its optional path has no trailing slash and is
+	// prepended to each request path.
 	URL *url.URL
 	// Capacity is the number of concurrent requests that it handles at full speed, up to 1e6.
 	// Default: 0, unknown, which counts as 1.
@@ -39,6 +40,12 @@ func (p *parser) readMember(s *section, f *Farm) {
 	if m.URL = readServerURLWithPath(s, "url"); !s.Has("url") {
 		s.ReportMissing("url", `"http://10.58.4.21:8080"`)
 	}
+	if m.URL != nil && isServiceName(m.URL.Hostname()) {
+		text, _ := s.String("url", exampleServerURL)
+		if !strings.Contains(text, m.URL.Host) { // the port is the default, not from the file
+			m.URL.Host = m.URL.Hostname()
+		}
+	}
 	m.Capacity = s.PositiveFloat("capacity", 0, maxCapacity)
 	m.Weight = s.PositiveFloat("weight", 1, maxCapacity)
 	m.Labels = p.readLabelList(s)
@@ -50,6 +57,13 @@ func (p *parser) readMember(s *section, f *Farm) {
 	}
 	f.Member = append(f.Member, m)
 	s.ReportUnknownKeys()
+}
+
+// isServiceName reports whether host has the form of an SRV name: _service._tcp.domain.
+func isServiceName(host string) bool {
+	labels := strings.SplitN(host, ".", 3)
+	return len(labels) == 3 && strings.HasPrefix(host, "_") && strings.EqualFold(labels[1], "_tcp") &&
+		labels[2] != ""
 }
 
 // readLabelList reads a member's labels, each of the form "gpu" or "rack=7".

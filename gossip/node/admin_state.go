@@ -26,7 +26,7 @@ type Standing struct {
 	// NoAnswer means Down only because our health check cannot connect or times out. Never for a
 	// farm.
 	NoAnswer bool
-	Why      string    // reason for Off, Drain or Down; at most MaxWhy bytes; untrusted
+	Why      string    // reason for Off, Drain or Down; untrusted; MaxWhy bytes plus a Replica.Addr
 	Since    time.Time // last change by the local clock; zero if none was seen
 }
 

@@ -12,8 +12,10 @@ import (
 // Physical is a statically configured server without an agent.
 type Physical struct {
 	Farm string
-	Name string   // unique within the farm
+	Name string   // unique within the farm, except among replicas
 	URL  *url.URL // its path is prefixed to each request's path, see Member.Path
+
+	Replica Replica // zero unless the host in URL stands for several servers
 
 	Capacity float64 // requests that it can run concurrently at full speed; 0 if unknown
 	Weight   float64 // multiplies Capacity; 0 means 1
@@ -38,13 +40,14 @@ type Member struct {
 	Live    *Live    // this agent's own observations; never nil
 
 	Physical *Physical // nil for a node
-	Hash     uint64    // hash of Key; the same on all nodes and in all versions
+	Hash     uint64    // derived from Key; the same on all nodes and in all versions
 
 	// Demoted is when the member's [StatusMix] became much worse than its farm's, or zero.
 	Demoted time.Time
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path
+	nameHash uint64 // for a replica, the Hash that its physical has while it has one address
 }
 
 // Answers reports whether the member reports its [Load] with each response, as agents do.

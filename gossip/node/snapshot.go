@@ -66,7 +66,12 @@ func NewSnapshot(p Parts) *Snapshot {
 	for i := range p.Physicals {
 		ph := new(Physical) // a separate copy, so that retaining a member does not retain the rest
 		*ph = p.Physicals[i]
-		s.addMember(&Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}, p.Live)
+		m := &Member{Key: ph.Farm + "/" + ph.Name, Name: ph.Name, Farm: ph.Farm, URL: ph.URL, Physical: ph}
+		if ph.Replica.Addr != "" {
+			m.nameHash = stableHash([]byte(m.Key))
+			m.Key += "@" + ph.Replica.Addr
+		}
+		s.addMember(m, p.Live)
 	}
 	slices.SortFunc(s.Farms, func(a, b *Farm) int { return strings.Compare(a.Name, b.Name) })
 	fleet, rank := newFleet(&p, s.Nodes), frontRank(&p, s.Nodes)
@@ -98,7 +103,7 @@ func (s *Snapshot) Node(id ID) *Node { return s.byID[id] }
 func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 	m.hostPort, m.path = m.HostPort(), m.computePath() // cached because every request needs them
 	f := s.getOrAddFarm(m.Farm)
-	m.Live, m.Hash = live.Get(m.Key), stableHash([]byte(m.Key))
+	m.Live, m.Hash = live.Get(m.Key), m.computeHash()
 	f.Members = append(f.Members, m)
 	if m.Self {
 		f.Self = m

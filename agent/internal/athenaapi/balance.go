@@ -118,6 +118,13 @@ func (e *Engine) chooseMembers(cfg *config.Config, f *node.Farm, q *athena.Quest
 		}
 		m := left[0]
 		s.tried = append(s.tried, m)
+		if q.Members > 1 && m.Replica().Addr != "" { // the result lists each name once
+			for _, o := range f.Candidates {
+				if o != m && isSamePhysical(o, m) {
+					s.tried = append(s.tried, o)
+				}
+			}
+		}
 		c.Members = append(c.Members, athena.Chosen{Name: m.Name, URL: memberURL(m)})
 		if !q.Explain {
 			e.assign(m, s.req.Now)

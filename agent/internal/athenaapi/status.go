@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/replica"
 	"backhand/gossip/node"
 	"backhand/status/athena"
 )
@@ -27,15 +28,30 @@ func (e *Engine) Farms(now time.Time) []athena.Farm {
 			f.FarmInfo = info
 		}
 		if in := snap.Farm(name); in != nil {
-			f.Members, f.Candidates = len(in.Members), len(in.Candidates)
+			f.Names = memberNames(in.Members)
+			f.Members, f.Candidates = len(f.Names), len(memberNames(in.Candidates))
 			for _, m := range in.Members {
-				f.Names = append(f.Names, m.Name)
 				f.Chosen += m.Live.Chosen()
 			}
 		}
 		out = append(out, f)
 	}
 	return out
+}
+
+// memberNames returns the names of members, listing a physical with several replicas once.
+func memberNames(members []*node.Member) (names []string) {
+	for i, m := range members {
+		if i == 0 || !isSamePhysical(m, members[i-1]) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// isSamePhysical reports whether two members of a farm belong to one configured physical.
+func isSamePhysical(a, b *node.Member) bool {
+	return a.Physical != nil && b.Physical != nil && a.Name == b.Name
 }
 
 // farmNames returns the [[farm]] names in configuration order, then the other farms by name.
@@ -73,15 +89,15 @@ func (e *Engine) Physes(now time.Time) []athena.Phys {
 		if f := snap.Farm(name); f != nil {
 			members = f.Members
 		}
-		lives := map[string]*node.Live{}
+		byName := map[string][]*node.Member{}
 		for _, m := range members {
 			if m.Node == nil {
-				lives[m.Name] = m.Live
+				byName[m.Name] = append(byName[m.Name], m)
 			}
 		}
 		for ; next < len(listed) && listed[next].Farm == name; next++ {
 			p := &listed[next]
-			out = append(out, physicalStatus(p, lives[p.Name], expect[next], !unfit[name]))
+			out = append(out, physicalStatus(p, byName[p.Name], expect[next], !unfit[name]))
 		}
 		for _, m := range nodesSortedByName(members) {
 			out = append(out, nodeStatus(m, !unfit[name], now))
@@ -101,17 +117,37 @@ func nodesSortedByName(members []*node.Member) (nodes []*node.Member) {
 	return nodes
 }
 
-// physicalStatus returns the API status of p. live is nil if p is not in a snapshot yet.
-func physicalStatus(p *node.Physical, live *node.Live, expect time.Duration, farmFit bool) athena.Phys {
+// physicalStatus returns the API status of p. members has its replicas, or its only member, and is
+// empty if p is not in a snapshot yet.
+func physicalStatus(p *node.Physical, members []*node.Member, expect time.Duration, farmFit bool) athena.Phys {
+	standing := combineStandings(p, members)
 	out := athena.Phys{
-		Name: p.Name, Farm: p.Farm, URL: p.URL.String(), Standing: p.Standing, Capacity: p.Capacity, Weight: cmp.Or(p.Weight, 1),
+		Name: p.Name, Farm: p.Farm, URL: p.URL.String(), Standing: standing, Capacity: p.Capacity, Weight: cmp.Or(p.Weight, 1),
 		Labels: p.Labels, Stats: p.Stats, Updated: p.Updated, Expect: expect,
-		Fit: farmFit && p.Standing.Fit(), Why: ineligibleReason(p.Standing.Reason(), farmFit),
+		Fit: farmFit && standing.Fit(), Why: ineligibleReason(standing.Reason(), farmFit),
 	}
-	if live != nil {
-		out.Chosen, out.Under = live.Chosen(), live.Outstanding()
+	for _, m := range members {
+		out.Chosen += m.Live.Chosen()
+		out.Under += m.Live.Outstanding()
 	}
 	return out
+}
+
+// combineStandings returns the standing of p, which is down if all its replicas are. The store has
+// no health check results for replicas, and does not know that an SRV name has no records.
+func combineStandings(p *node.Physical, members []*node.Member) node.Standing {
+	s := p.Standing
+	if s.Down || len(members) == 0 || members[0].Replica().Addr == "" && !replica.IsSRV(p.URL) {
+		return s
+	}
+	if slices.ContainsFunc(members, func(m *node.Member) bool { return !m.Physical.Standing.Down }) {
+		return s
+	}
+	if s.Down = true; !s.Off && !s.Drain {
+		first := &members[0].Physical.Standing
+		s.Why, s.Since, s.NoAnswer = first.Why, first.Since, first.NoAnswer
+	}
+	return s
 }
 
 // ineligibleReason returns the member's own reason for being ineligible, or else its farm's.
@@ -149,7 +185,11 @@ func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 func memberURL(m *node.Member) string {
 	switch {
 	case m.Node == nil:
-		return m.URL.String()
+		u := *m.URL
+		if target := m.Replica().Addr; strings.Contains(target, ".:") { // from an SRV record
+			u.Host = strings.Replace(target, ".:", ":", 1)
+		}
+		return u.String()
 	case m.Node.TLS:
 		return "https://" + m.HostPort()
 	}

@@ -18,6 +18,7 @@ import (
 // [*net.DNSError] with IsNotFound set.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
 const (
@@ -52,20 +53,24 @@ type Cache struct {
 	ctx      context.Context // parent of all lookups
 	cancel   context.CancelFunc
 	lookups  sync.WaitGroup
+	changed  chan struct{}
 
 	mu            sync.Mutex
 	entries       map[string]*entry
 	pinnedLookups int      // running lookups started by refreshPinned
 	failing       bool     // a lookup failure has been logged
 	pendingLogs   []func() // run after releasing mu, since logging may block
+	lastVersion   uint64   // see Answer.Version
 	closed        bool
 }
 
 // entry is the state of one host name. It is guarded by Cache.mu.
 type entry struct {
-	host     string
-	pinned   bool // see Pin
-	lastUsed time.Time
+	host         string // starts with srvPrefix for SRV records
+	pinned       bool   // see Pin
+	lastUsed     time.Time
+	lastFollowed time.Time // see Follow
+	answer       Answer
 
 	addrs      []netip.Addr // from the last successful lookup
 	addrStates map[netip.Addr]addrState
@@ -90,7 +95,7 @@ func New(r Resolver, log *slog.Logger) *Cache {
 	if r == nil {
 		r = systemResolver{}
 	}
-	c := &Cache{resolver: r, log: log, entries: map[string]*entry{}}
+	c := &Cache{resolver: r, log: log, entries: map[string]*entry{}, changed: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -135,14 +140,25 @@ func (c *Cache) Close() {
 func (c *Cache) refreshPinned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.startDueLookups()
+}
+
+// startDueLookups refreshes pinned and followed names, a few at a time. The cache's mutex must be
+// held.
+func (c *Cache) startDueLookups() {
 	now := time.Now()
 	for _, n := range c.entries {
-		if c.pinnedLookups >= maxPinnedLookups {
+		if c.pinnedLookups >= maxPinnedLookups || c.closed {
 			return
 		}
-		if n.pinned && n.lookupDone == nil && now.Sub(n.lastLookup) >= pinnedRefreshInterval {
+		age := now.Sub(n.lastLookup)
+		due := n.pinned && age >= pinnedRefreshInterval || n.isFollowed(now) && age >= refreshInterval
+		if due && n.lookupDone == nil {
 			c.pinnedLookups++
-			c.startLookup(n, func() { c.pinnedLookups-- })
+			c.startLookup(n, func() {
+				c.pinnedLookups--
+				c.startDueLookups()
+			})
 		}
 	}
 }
@@ -184,10 +200,10 @@ func (c *Cache) startLookup(n *entry, done func()) {
 	c.lookups.Go(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, lookupTimeout)
 		defer cancel()
-		addrs, err := c.resolver.LookupNetIP(ctx, "ip", n.host)
+		addrs, services, err := c.lookUp(ctx, n.host)
 		c.mu.Lock()
 		if c.ctx.Err() == nil {
-			c.recordLookup(n, addrs, err, time.Now())
+			c.recordLookup(n, addrs, services, err, time.Now())
 		}
 		close(n.lookupDone)
 		n.lookupDone = nil
@@ -204,8 +220,8 @@ func (c *Cache) startLookup(n *entry, done func()) {
 }
 
 // recordLookup applies the result of a lookup to n.
-func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, err error, now time.Time) {
-	if err == nil && len(addrs) == 0 {
+func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, services []net.SRV, err error, now time.Time) {
+	if err == nil && len(addrs)+len(services) == 0 {
 		err = &net.DNSError{Err: "no address", Name: n.host, IsNotFound: true}
 	}
 	n.lastLookup = now
@@ -217,14 +233,19 @@ func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, err error, now time.T
 	if err == nil {
 		n.lastSuccess = now
 		n.setAddrs(addrs, now)
+		c.setAnswer(n, services)
 		return
 	}
-	if isNotFound(err) && now.Sub(n.resultSince) >= notFoundGrace && len(n.addrs) > 0 {
+	if !isNotFound(err) || now.Sub(n.resultSince) < notFoundGrace {
+		return
+	}
+	if len(n.addrs)+len(n.answer.Services) > 0 {
 		c.queueLog(c.log.Warn, "host name no longer exists; no longer using its last known addresses",
 			"name", n.host, "addresses", n.addrs)
 		n.addrs = nil
 		clear(n.addrStates)
 	}
+	c.setAnswer(n, nil)
 }
 
 func (c *Cache) queueLog(log func(string, ...any), text string, args ...any) {
@@ -367,6 +388,8 @@ type Failure struct {
 	Addrs []netip.Addr // last known addresses, still in use
 	Err   error        // from the last lookup
 	Since time.Time
+
+	Services []net.SRV // last known SRV records, still in use
 }
 
 // Failures returns the names in use whose lookups fail, sorted by name.
@@ -376,7 +399,10 @@ func (c *Cache) Failures() (out []Failure) {
 	now := time.Now()
 	for _, n := range c.entries {
 		if n.isFailing() && (n.pinned || now.Sub(n.lastUsed) < 2*pinnedRefreshInterval) {
-			out = append(out, Failure{Host: n.host, Addrs: slices.Clone(n.addrs), Err: n.err, Since: n.resultSince})
+			out = append(out, Failure{
+				Host: strings.TrimPrefix(n.host, srvPrefix), Addrs: slices.Clone(n.addrs), Services: n.answer.Services,
+				Err: n.err, Since: n.resultSince,
+			})
 		}
 	}
 	slices.SortFunc(out, func(a, c Failure) int { return strings.Compare(a.Host, c.Host) })
@@ -396,4 +422,15 @@ func (systemResolver) LookupNetIP(ctx context.Context, network, host string) ([]
 		return strict.LookupNetIP(ctx, network, host)
 	}
 	return addrs, err
+}
+
+// LookupSRV confirms a not-found result like LookupNetIP.
+func (systemResolver) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	r := net.DefaultResolver
+	cname, records, err := r.LookupSRV(ctx, service, proto, name)
+	if isNotFound(err) {
+		strict := &net.Resolver{PreferGo: r.PreferGo, Dial: r.Dial, StrictErrors: true}
+		return strict.LookupSRV(ctx, service, proto, name)
+	}
+	return cname, records, err
 }

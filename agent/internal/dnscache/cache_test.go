@@ -408,3 +408,7 @@ func TestNamesAreBounded(t *testing.T) {
 		}
 	}, "10.0.0.1")
 }
+
+func (w *world) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	return "", nil, errNoName
+}

@@ -30,14 +30,14 @@ func (p *Pool) connect(ctx context.Context, dial func(ctx context.Context, addr 
 		return dialUnix(ctx, file)
 	}
 	if n := p.set.Config.Resolver; n != nil {
-		return n.Dial(ctx, p.Addr, dial)
+		return n.Dial(ctx, p.DialAddr(), dial)
 	}
-	return dial(ctx, p.Addr)
+	return dial(ctx, p.DialAddr())
 }
 
 // ResolvedAddrOf returns the resolved address of nc, or zero if there is nothing to track.
 func (p *Pool) ResolvedAddrOf(nc net.Conn, now time.Time) ResolvedAddr {
-	if p.set.Config.Resolver == nil || hasIPHost(p.Addr) {
+	if p.set.Config.Resolver == nil || hasIPHost(p.DialAddr()) {
 		return ResolvedAddr{}
 	}
 	to, _ := nc.RemoteAddr().(*net.TCPAddr)
@@ -54,5 +54,5 @@ func (p *Pool) IsStaleAddr(l *ResolvedAddr, now time.Time) bool {
 		return false
 	}
 	l.checkedAt = now
-	return !p.set.Config.Resolver.Leads(p.Addr, l.addr)
+	return !p.set.Config.Resolver.Leads(p.DialAddr(), l.addr)
 }

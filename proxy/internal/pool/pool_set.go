@@ -27,11 +27,15 @@ import (
 // Destination is the key of a pool: an address and how to connect to it.
 type Destination struct {
 	Addr string // host:port; names stay unresolved so that DNS changes are noticed
+	Via  string // host:port to dial instead of Addr, which still names the server; may be ""
 	TLS  bool
 	H2C  bool   // cleartext HTTP/2
 	Kind uint8  // ToAgent, ToOrigin or ToPhysical
 	Farm string // the farm whose options apply; "" for agents
 }
+
+// DialAddr returns the host:port to connect to.
+func (d *Destination) DialAddr() string { return cmp.Or(d.Via, d.Addr) }
 
 // SetScheme sets the protocol from the URL scheme of a member's address.
 func (d *Destination) SetScheme(scheme string) { d.TLS, d.H2C = scheme == "https", scheme == "h2c" }

@@ -1,0 +1,380 @@
+package agent
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/agent/agenttest"
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/dnscache"
+	"backhand/candidacy"
+	"backhand/candidacy/candidacytest"
+	"backhand/gossip/node"
+)
+
+// serveReplicas serves h on one port at 127.0.0.1 to 127.0.0.n, and returns the first server.
+func serveReplicas(t *testing.T, n int, secure bool, h func(ip string, w http.ResponseWriter, r *http.Request)) (first *httptest.Server, port string) {
+	port = "0"
+	for i := range n {
+		ip := fmt.Sprint("127.0.0.", i+1)
+		s := &httptest.Server{Listener: listenOn(t, "tcp", ip+":"+port), Config: &http.Server{
+			Handler:  http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h(ip, w, r) }),
+			ErrorLog: log.New(io.Discard, "", 0),
+		}}
+		if secure {
+			s.TLS = new(tls.Config)
+			s.StartTLS()
+		} else {
+			s.Start()
+		}
+		t.Cleanup(s.Close)
+		if i == 0 {
+			first = s
+			_, port, _ = net.SplitHostPort(s.Listener.Addr().String())
+		}
+	}
+	return first, port
+}
+
+// awaitRows waits until the rows of physicals are as wanted.
+func (f *fixture) awaitRows(want string) {
+	f.t.Helper()
+	f.eventually(func() error {
+		var rows []string
+		for _, r := range f.View().Rows {
+			if r.Physical {
+				host, _, _ := net.SplitHostPort(strings.TrimPrefix(r.Address, "https://"))
+				rows = append(rows, fmt.Sprintf("%s#%s %s %s", r.Name, r.ID, host, r.State))
+			}
+		}
+		if got := strings.Join(rows, ", "); got != want {
+			return fmt.Errorf("the rows are %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func TestOneUnhealthyReplicaOfAName(t *testing.T) {
+	agenttest.StartNameServer(t).Set("pods.example.com", "127.0.0.1", "127.0.0.2", "127.0.0.3")
+	var allFail atomic.Bool
+	server, port := serveReplicas(t, 3, true, func(ip string, w http.ResponseWriter, r *http.Request) {
+		wantHost := map[string]string{"/health": "pods.example.com:", "/": "127.0.0.1:"}[r.URL.Path]
+		if r.TLS.ServerName != "pods.example.com" || !strings.HasPrefix(r.Host, wantHost) {
+			t.Errorf("%s has the server name %q and the Host %q", r.URL, r.TLS.ServerName, r.Host)
+		}
+		if ip == "127.0.0.3" || allFail.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprint(w, ip)
+	})
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	text := fmt.Sprintf(`[[farm]]
+name = "web"
+check = "/health"
+check_interval = "100ms"
+ca = %q
+member = [{ name = "app", url = "https://pods.example.com:%s" }]
+[[route]]
+path = "/"
+farm = "web"
+chain = ["bySession", "auto", "addSession"]
+`, ca, port)
+	a, b := startAsked(t, text), startAsked(t, text)
+	const rows = "app#1 127.0.0.1 up, app#2 127.0.0.2 up, app#3 127.0.0.3 down"
+	a.awaitRows(rows)
+	b.awaitRows(rows)
+
+	cookies := map[string]string{}
+	a.eventually(func() error {
+		for range 10 {
+			ip, cookie := a.through("")
+			cookies[ip] = cookie
+		}
+		if got := slices.Sorted(maps.Keys(cookies)); !slices.Equal(got, []string{"127.0.0.1", "127.0.0.2"}) {
+			return fmt.Errorf("responses came from %q", got)
+		}
+		return nil
+	})
+	checkSessions := func() {
+		t.Helper()
+		for want, cookie := range cookies {
+			for _, front := range []*asked{a, b, a, b} {
+				if ip, set := front.through(cookie); ip != want || set != "" {
+					t.Errorf("a session on %s went to %s and got the cookie %q", want, ip, set)
+				}
+			}
+		}
+	}
+	checkSessions()
+	_, metrics := a.get("/backhand/metrics")
+	for _, want := range []string{`up{farm="web",id="2",member="app"} 1`, `up{farm="web",id="3",member="app"} 0`} {
+		if !strings.Contains(metrics, "backhand_member_"+want) {
+			t.Errorf("the metrics lack %s", want)
+		}
+	}
+
+	a.says(phys(`f="%h %u\n"`), "app up\n")
+	if got := a.good("/athena/balance?web"); got != "app\n" {
+		t.Errorf("the Athena API chose %q", got)
+	}
+	a.good("/athena/update/phys?h=app,o=drain")
+	a.awaitRows("app#1 127.0.0.1 draining, app#2 127.0.0.2 draining, app#3 127.0.0.3 draining")
+	checkSessions()
+	a.good("/athena/update/phys?h=app,o=on")
+	a.rewrite(text)
+	a.awaitRows(rows)
+	allFail.Store(true)
+	a.says(phys(`f="%h %u\n"`), "app down\n")
+}
+
+func TestDualStackNamesWithOneWorkingFamily(t *testing.T) {
+	dns := agenttest.StartNameServer(t)
+	dns.Set("one.test", "::1", "127.0.0.1")
+	dns.Set("two.test", "::1", "127.0.0.1", "127.0.0.2")
+	_, port := serveReplicas(t, 2, false, func(string, http.ResponseWriter, *http.Request) {})
+	for _, check := range []string{"", `check = "/"`} {
+		f := start(t, fmt.Sprintf(`{head}
+[[farm]]
+name = "web"
+%s
+member = [{ name = "one", url = "http://one.test:%[2]s" }, { name = "two", url = "http://two.test:%[2]s" }]
+[[route]]
+path = "/"
+farm = "web"
+`, check, port), Options{})
+		for range 30 {
+			if status, body := f.get("/"); status != http.StatusOK {
+				t.Fatalf("%s: %d %s", check, status, body)
+			}
+		}
+		f.awaitRows("one# one.test up, two#1 127.0.0.1 up, two#2 127.0.0.2 up")
+		weights := map[string]float64{}
+		for _, m := range f.Snapshot().Farm("web").Members {
+			if weights[m.Name] += m.Weight(); m.Live.Failed() > 0 {
+				t.Errorf("%s: requests to %s failed", check, m.Key)
+			}
+		}
+		if weights["one"] != 1 || weights["two"] != 1 {
+			t.Errorf("%s: the weights are %v", check, weights)
+		}
+	}
+}
+
+// followedFarm runs a healthChecker in a synctest bubble, and is its name server. The farm "web"
+// has the members "app" and "other".
+type followedFarm struct {
+	checker *healthChecker
+	cfg     *config.Config
+	chain   *candidacy.Chain
+	last    atomic.Pointer[node.Snapshot] // built by farm
+
+	mu       sync.Mutex
+	addrs    []netip.Addr
+	services []*net.SRV
+	err      error
+}
+
+func (f *followedFarm) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.addrs, f.err
+}
+
+func (f *followedFarm) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return "", f.services, f.err
+}
+
+// respond sets the name server's response, and waits until the checker has seen it.
+func (f *followedFarm) respond(err error, lastBytes ...byte) {
+	f.mu.Lock()
+	f.err, f.addrs, f.services = err, nil, nil
+	for _, b := range lastBytes {
+		f.addrs = append(f.addrs, netip.AddrFrom4([4]byte{127, 0, 0, b}))
+		f.services = append(f.services, &net.SRV{Target: "pod.test.", Port: uint16(b)})
+	}
+	f.mu.Unlock()
+	time.Sleep(12 * time.Second)
+	synctest.Wait()
+}
+
+func loadFollowedFarm(t *testing.T, url string) *config.Config {
+	cfg, err := config.Load(prepare(t, `{head}
+[[farm]]
+name = "web"
+member = [{ name = "app", url = "`+url+`" }, { name = "other", url = "http://127.0.0.1:1" }]
+[[route]]
+path = "/"
+farm = "web"
+chain = ["bySession", "byRandom", "addSession"]
+`).file, candidacy.Builtin())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func followFarm(t *testing.T, cfg *config.Config, inherited ...savedReplicas) *followedFarm {
+	f := &followedFarm{cfg: cfg, chain: cfg.Route[0].Chain, err: &net.DNSError{IsTimeout: true}}
+	cache := dnscache.New(f, slog.New(slog.DiscardHandler))
+	f.checker = &healthChecker{dnsCache: cache, requestSnapshot: func() {}, waitForSnapshot: func() {}, inherited: inherited}
+	f.checker.snapshot = f.last.Load
+	f.farm()
+	list := component.NewList(dnsRefresher{cache: cache}, f.checker)
+	commit, err := list.Prepare(nil, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit()
+	t.Cleanup(list.Stop)
+	return f
+}
+
+func (f *followedFarm) farm() *node.Farm {
+	f.last.Store(node.NewSnapshot(node.Parts{
+		Taken: time.Now(), Physicals: f.checker.expandReplicas(configuredPhysicals(f.cfg)), Live: node.NewLiveSet(),
+	}))
+	return f.last.Load().Farm("web")
+}
+
+// expectKeys compares the keys of the candidates of "app".
+func (f *followedFarm) expectKeys(t *testing.T, want string) {
+	t.Helper()
+	var keys []string
+	for _, m := range f.farm().Candidates {
+		if m.Name == "app" {
+			keys = append(keys, strings.TrimPrefix(m.Key, "web/"))
+		}
+	}
+	if got := strings.Join(keys, " "); got != want {
+		t.Errorf("the candidates are %q, want %q", got, want)
+	}
+}
+
+// sessionOwners returns the keys of the members that 50 clients with the same cookie are sent to.
+func (f *followedFarm) sessionOwners(hash uint64) string {
+	farm, keys := f.farm(), map[string]bool{}
+	for i := range byte(50) {
+		req := candidacytest.Request(farm)
+		req.Client = netip.AddrFrom4([4]byte{10, 0, 0, i})
+		req.Path = fmt.Sprintf("/;PHPSESSID=m%016x", hash)
+		keys[f.chain.Select(req, slices.Clone(farm.Candidates))[0].Key] = true
+	}
+	return strings.ReplaceAll(strings.Join(slices.Sorted(maps.Keys(keys)), " "), "web/", "")
+}
+
+func TestSessionsWhileANameGrowsAndShrinks(t *testing.T) {
+	t.Parallel()
+	cfg := loadFollowedFarm(t, "http://app.test")
+	synctest.Test(t, func(t *testing.T) {
+		f := followFarm(t, cfg)
+		expect := func(hash uint64, want string) {
+			t.Helper()
+			if got := f.sessionOwners(hash); got != want {
+				t.Errorf("the session goes to %q, want %q", got, want)
+			}
+		}
+		const released = 0x488c6bc402afc27c // the cookie that released versions set for web/app
+		f.respond(nil, 2)
+		expect(released, "app")
+		f.respond(nil, 3, 1, 2)
+		expect(released, "app@127.0.0.2:80")
+		onThird := f.farm().Members[2].Hash
+		expect(onThird, "app@127.0.0.3:80")
+		f.respond(nil, 4, 5)
+		expect(released, "app@127.0.0.4:80 app@127.0.0.5:80")
+		expect(onThird, "app@127.0.0.4:80 app@127.0.0.5:80")
+		f.respond(nil, 4)
+		expect(onThird, "app")
+	})
+}
+
+func TestRotatingAddressesReuseNumbers(t *testing.T) {
+	t.Parallel()
+	cfg := loadFollowedFarm(t, "http://app.test")
+	synctest.Test(t, func(t *testing.T) {
+		f := followFarm(t, cfg)
+		for i := byte(1); i < 100; i += 2 {
+			f.respond(nil, i, i+1, i+2)
+			var numbers []int
+			for _, m := range f.farm().Candidates {
+				numbers = append(numbers, m.Replica().Number)
+			}
+			if slices.Sort(numbers); !slices.Equal(numbers, []int{0, 1, 2, 3}) {
+				t.Fatalf("the numbers are %v", numbers)
+			}
+		}
+	})
+}
+
+func TestNameIsResolvedSoonerWhileAllReplicasFail(t *testing.T) {
+	t.Parallel()
+	cfg := loadFollowedFarm(t, "http://app.test")
+	synctest.Test(t, func(t *testing.T) {
+		f := followFarm(t, cfg)
+		f.respond(nil, 1, 2)
+		for i := range byte(5) {
+			for _, m := range f.farm().Members {
+				m.Live.ConnectFailed(time.Now().Add(time.Minute))
+			}
+			f.mu.Lock()
+			f.addrs = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 1, i}), netip.AddrFrom4([4]byte{127, 0, 2, i})}
+			f.mu.Unlock()
+			time.Sleep(2 * time.Second)
+			f.expectKeys(t, fmt.Sprintf("app@127.0.1.%d:80 app@127.0.2.%[1]d:80", i))
+		}
+	})
+}
+
+func TestReplicasSurviveDNSFailureAndUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ url, replicas, afterNXDOMAIN string }{
+		{"http://app.test", "app@127.0.0.1:80 app@127.0.0.2:80", "app"},
+		{"http://_http._tcp.app.test:80", "app@127.0.0.1:80 app@127.0.0.2:80", "app"},
+		{"http://_http._tcp.app.test", "app@pod.test.:1 app@pod.test.:2", ""},
+	} {
+		cfg := loadFollowedFarm(t, c.url)
+		synctest.Test(t, func(t *testing.T) {
+			f := followFarm(t, cfg)
+			f.respond(nil, 2, 1)
+			f.respond(&net.DNSError{IsTimeout: true})
+			f.expectKeys(t, c.replicas)
+
+			m := f.checker.members[physicalID{"web", "app"}]
+			text, err := json.Marshal(savedReplicas{"web", "app", m.key.url, m.replicas})
+			var saved savedReplicas
+			if err != nil || json.Unmarshal(text, &saved) != nil {
+				t.Fatalf("cannot hand over %s: %v", text, err)
+			}
+			f = followFarm(t, cfg, saved)
+			f.expectKeys(t, c.replicas)
+			f.respond(&net.DNSError{IsNotFound: true})
+			f.expectKeys(t, c.afterNXDOMAIN)
+		})
+	}
+}
