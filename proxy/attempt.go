@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"net/url"
 	"strings"
@@ -411,7 +412,9 @@ func (at *attempt) serverName(p *pool.Pool) string {
 	}
 	name := headers.HostName(at.x.upstreamHost())
 	if !headers.ValidServerName(name) {
-		return ""
+		// An IP address is not sent as SNI. Passing it as the name makes a certificate that covers
+		// only host names the fault of the request, and not a failure of the member.
+		name, _, _ = net.SplitHostPort(p.Addr)
 	}
 	return name
 }

@@ -97,6 +97,7 @@ type requestState struct {
 	chosen           decision // here, because the stack is less likely to be cached
 	tried            []*node.Member
 	triedOrigins     []*Origin
+	challenge        challengeSearch
 	sentLoadLimit    bool
 	unreached        unreachedMembers
 	busyMembers      []*node.Member // tried members that refused because of a load limit

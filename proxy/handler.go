@@ -19,6 +19,7 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/redirectloop"
 	"backhand/proxy/internal/spool"
 )
@@ -82,7 +83,9 @@ type Handler struct {
 	via20           []byte
 	hedging         hedgeState
 	classes         requestClasses
-	redirectLoops   redirectloop.Detector
+
+	challengeAttempts *rate.Limiter // see retryChallenge
+	redirectLoops     redirectloop.Detector
 }
 
 // New returns a handler.
@@ -104,6 +107,7 @@ func New(cfg Config, s *Site) *Handler {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
 	h.limitBackoff.Epoch, h.hedging.epoch = cfg.Now(), cfg.Now()
+	h.challengeAttempts = rate.New(challengeAttemptInterval, challengeAttemptBurst, cfg.Now())
 	h.inFlight.zero = make(chan struct{}, 1)
 	h.scratchPool.New = newScratch
 	h.exchangePool.New = func() any { return new(exchange) }

@@ -139,8 +139,10 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 				conns[name] = from
 			}
 			for range 3 {
-				if got := askAs(t, addr, "odd.test"); got != row.odd {
-					t.Errorf("as odd.test: %q, want %q", got, row.odd)
+				for _, host := range []string{"odd.test", "192.0.2.1"} {
+					if got := askAs(t, addr, host); got != row.odd {
+						t.Errorf("as %s: %q, want %q", host, got, row.odd)
+					}
 				}
 			}
 			if live.Failed() > 0 || live.Unreachable(time.Now()) || live.Outstanding() > 0 {
@@ -187,11 +189,11 @@ func TestTLSKeepsConfiguredServerName(t *testing.T) {
 	}{
 		{"10.0.0.2:443", "", "shop.test", "shop.test"},
 		{"[2001:db8::1]:443", "", "shop.test:8443", "shop.test"},
-		{"10.0.0.2:443", "", "10.0.0.2", ""},
-		{"10.0.0.2:443", "", "[2001:db8::2]:443", ""},
-		{"10.0.0.2:443", "", "a..b", ""},
-		{"10.0.0.2:443", "", "sch\u00f6n.test", ""},
-		{"10.0.0.2:443", "", strings.Repeat("a.", 127) + "test", ""},
+		{"10.0.0.2:443", "", "10.0.0.2", "10.0.0.2"},
+		{"10.0.0.2:443", "", "[2001:db8::2]:443", "10.0.0.2"},
+		{"10.0.0.2:443", "", "a..b", "10.0.0.2"},
+		{"10.0.0.2:443", "", "sch\u00f6n.test", "10.0.0.2"},
+		{"10.0.0.2:443", "", strings.Repeat("a.", 127) + "test", "10.0.0.2"},
 		{"10.0.0.2:443", "app.test", "shop.test", ""},
 		{"app.test:443", "", "shop.test", ""},
 	} {

@@ -27,6 +27,10 @@ func (x *exchange) tryMembers() error {
 		switch {
 		case tryErr != nil:
 			err = x.retryAfterError(tryErr)
+		case x.missedChallenge():
+			if !x.retryChallenge() {
+				return nil
+			}
 		case x.shouldRetryStatus():
 			found := x.retryAfterStatus()
 			if !found {
@@ -246,7 +250,8 @@ func (x *exchange) recordUnreached(reason failure.Reason) {
 // triesExhausted reports whether the request has used up its tries, or as many connect timeouts.
 func (x *exchange) triesExhausted() bool {
 	tries := x.site.Tries
-	return x.outcome.Attempts-x.unreached.failedDials >= tries || x.unreached.elapsed >= time.Duration(tries)*x.site.Connect
+	return x.outcome.Attempts-x.unreached.failedDials-x.challenge.misses >= tries ||
+		x.unreached.elapsed >= time.Duration(tries)*x.site.Connect
 }
 
 // isFutileToDial reports whether to stop trying members that are known to be unreachable. Otherwise

@@ -1,0 +1,95 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+)
+
+// When members run their own ACME clients, such as certbot, only the member that placed an order
+// can answer its challenge. The front therefore asks one member after another.
+const (
+	maxChallengeMembers = 32
+
+	// The limit on additional attempts for each client, because anyone can request such a path.
+	challengeAttemptBurst    = 1000
+	challengeAttemptInterval = 100 * time.Millisecond
+
+	minChallengeTokenLen = 22 // 128 bits in base64url (RFC 8555, section 8.3)
+)
+
+// challengeSearch is the state of the search for the member that can answer an ACME challenge.
+type challengeSearch struct {
+	misses int
+	// The first member that redirected. The CA follows redirects, usually to HTTPS, so that
+	// response is the best one if no member has the answer.
+	redirectMember *node.Member
+	redirectOrigin *Origin
+	isFinalAttempt bool
+}
+
+var errChallengeMissed = errors.New("the member cannot answer the ACME challenge")
+
+// missedChallenge reports whether the request is an ACME challenge and the response is not its
+// answer. Some applications respond to every path with 200 and a page.
+func (x *exchange) missedChallenge() bool {
+	token, ok := strings.CutPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath)
+	if !ok || x.hop != nil || x.route == nil || x.req.MethodID != h1.MethodGet ||
+		!isChallengeToken(token) || !x.canResend() {
+		return false
+	}
+	return x.res.Status != http.StatusOK ||
+		bytes.HasPrefix(x.res.Value(h1.ContentType), []byte("text/html"))
+}
+
+func isChallengeToken(token string) bool {
+	const base64URL = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	return len(token) >= minChallengeTokenLen && strings.TrimLeft(token, base64URL) == ""
+}
+
+// retryChallenge chooses another member and discards the response, which does not count as a
+// failure. If the search is over, it keeps the response and returns false.
+//
+//go:noinline
+func (x *exchange) retryChallenge() bool {
+	s := &x.challenge
+	if s.isFinalAttempt || x.res.Status < http.StatusOK ||
+		x.h.challengeAttempts.Take(x.client.Client, x.now) > 0 {
+		return false
+	}
+	redirected := x.res.Status/100 == 3
+	if redirected && s.redirectMember == nil {
+		s.redirectMember, s.redirectOrigin = x.chosen.member, x.chosen.origin
+	}
+	x.markTried(&x.chosen)
+	s.misses++
+	found := s.misses < maxChallengeMembers && x.chooseUntriedMember()
+	if !found && !redirected && s.redirectMember != nil {
+		x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return m == s.redirectMember })
+		x.triedOrigins = slices.DeleteFunc(x.triedOrigins, func(o *Origin) bool { return o == s.redirectOrigin })
+		s.isFinalAttempt, found = true, x.chooseUntriedMember()
+	}
+	if found {
+		x.at.discardBody()
+		x.updateNow()
+		x.at.end(node.GaveUp)
+	}
+	return found
+}
+
+// chooseUntriedMember sets x.chosen to another member of the farm, but never to a fallback.
+func (x *exchange) chooseUntriedMember() bool {
+	chosen, outcome, cookies := x.chosen, x.outcome, x.routingCookies.clone()
+	if x.chooseNext(errChallengeMissed) == nil && x.chosen.fallback == noFallback {
+		return true
+	}
+	x.chosen, x.outcome, x.routingCookies = chosen, outcome, cookies
+	return false
+}

@@ -1,0 +1,96 @@
+package proxy
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+const testChallenge = acmeChallengePath + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
+
+// challengeFarm starts a front with one member for each response, which it tries in order. A
+// response is a status or "page". It returns the number of requests that the members received.
+func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
+	requests, order := new(atomic.Int64), "order"
+	for i, response := range responses {
+		name, addr := fmt.Sprint("m", i), fmt.Sprintf("127.0.0.1:%d", 8000+i)
+		order += " " + name
+		l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			requests.Add(1)
+			status := http.StatusOK
+			if _, err := fmt.Sscan(response, &status); err != nil {
+				w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			}
+			w.WriteHeader(status)
+			fmt.Fprint(w, name)
+		}))
+		if behindAgents {
+			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 100+i), "web")
+		} else {
+			l.addPhysical("web", name, "http://"+addr)
+		}
+	}
+	if behindAgents {
+		l.addNode("front", frontAddr)
+		for i := range responses {
+			site := &Site{Origins: []*Origin{origin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
+			l.agent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), site)
+		}
+	}
+	l.agent("front", frontAddr, l.toWeb(order))
+	return requests
+}
+
+func TestChallengeReachesTheMemberThatHasIt(t *testing.T) {
+	for _, tt := range []struct {
+		name, method, path, responses, want string
+		requests                            int64
+	}{
+		{"first member", "GET", testChallenge, "200 404", "200 m0", 1},
+		{"more members than tries", "GET", testChallenge, "404 301 page 403 503 200 404", "200 m5", 6},
+		{"no member", "GET", testChallenge, "404 404", "404 m1", 2},
+		{"only member", "GET", testChallenge, "301", "301 m0", 1},
+		{"all redirect", "GET", testChallenge, "301 301", "301 m1", 2},
+		{"a redirect is preferred", "GET", testChallenge, "404 301 404", "301 m1", 4},
+		{"member limit", "GET", testChallenge, strings.Repeat("404 ", 32) + "200", "404 m31", 32},
+		{"not a token", "GET", testChallenge + ".php", "404 200", "404 m0", 1},
+		{"short token", "GET", acmeChallengePath + "test", "404 200", "404 m0", 1},
+		{"other path", "GET", "/missing", "404 200", "404 m0", 1},
+		{"other method", "DELETE", testChallenge, "404 200", "404 m0", 1},
+	} {
+		for _, behindAgents := range []bool{false, true} {
+			inLab(t, func(t *testing.T, l *lab) {
+				requests := challengeFarm(l, behindAgents, strings.Fields(tt.responses))
+				res := l.send(request(tt.method, tt.path))
+				if got := fmt.Sprint(res.StatusCode, " ", res.body); got != tt.want || requests.Load() != tt.requests {
+					t.Errorf("%s, agents %v: %q after %d requests, want %q after %d",
+						tt.name, behindAgents, got, requests.Load(), tt.want, tt.requests)
+				}
+				l.outcome()
+				if live := l.liveOf("web", "m0"); live.Failed() != 0 || live.Outstanding() != 0 {
+					t.Errorf("%s: m0 has %d failures and %d requests in flight", tt.name, live.Failed(), live.Outstanding())
+				}
+			})
+		}
+	}
+}
+
+func TestChallengeSearchIsRateLimited(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		const members, challenges = 20, 60
+		requests := challengeFarm(l, false, strings.Fields(strings.Repeat("404 ", members)))
+		for range challenges {
+			l.get(testChallenge)
+		}
+		if got := requests.Load(); got > challenges+challengeAttemptBurst {
+			t.Errorf("the members received %d requests", got)
+		}
+		before := requests.Load()
+		l.sendTo(frontAddr, "192.0.2.200", request("GET", testChallenge))
+		if got := requests.Load() - before; got != members {
+			t.Errorf("the challenge of another client reached %d members, want %d", got, members)
+		}
+	})
+}
