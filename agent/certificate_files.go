@@ -35,10 +35,8 @@ func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) 
 		}
 	}
 	for _, l := range cfg.Listen {
-		for _, c := range l.Certificates {
-			if !isReplaced(c, l.Certificates, now) {
-				add(c)
-			}
+		for _, c := range withoutReplaced(l.Certificates, now) {
+			add(c)
 		}
 	}
 	for _, c := range clientCertificates(cfg) {
@@ -47,21 +45,28 @@ func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) 
 	return all
 }
 
-// isReplaced reports whether clients get later certificates from list for all names of c, so that
-// the expiry of c harms none of them.
-func isReplaced(c config.Certificate, list []config.Certificate, now time.Time) bool {
-	leaf := c.Pair.Leaf
-	if len(leaf.DNSNames) == 0 {
-		return false
+// withoutReplaced omits the certificates whose expiry harms no client, because list has a later one
+// with the same key type for each of their names.
+func withoutReplaced(list []config.Certificate, now time.Time) []config.Certificate {
+	type subject struct {
+		name    string
+		keyType x509.PublicKeyAlgorithm
 	}
-	var later []config.Certificate
-	for i := range list {
-		if o := list[i].Pair.Leaf; slices.ContainsFunc(o.DNSNames, func(n string) bool { return slices.Contains(leaf.DNSNames, n) }) &&
-			o.PublicKeyAlgorithm == leaf.PublicKeyAlgorithm && o.NotAfter.After(leaf.NotAfter) && !now.Before(o.NotBefore) {
-			later = append(later, list[i])
+	lastExpiry := map[subject]time.Time{}
+	for _, c := range list {
+		leaf := c.Pair.Leaf
+		for _, name := range subjectNames(leaf, c.Cert) {
+			if s := (subject{name, leaf.PublicKeyAlgorithm}); !now.Before(leaf.NotBefore) && leaf.NotAfter.After(lastExpiry[s]) {
+				lastExpiry[s] = leaf.NotAfter
+			}
 		}
 	}
-	return c.Covered(later)
+	return slices.DeleteFunc(slices.Clone(list), func(c config.Certificate) bool {
+		leaf := c.Pair.Leaf
+		return !slices.ContainsFunc(subjectNames(leaf, c.Cert), func(name string) bool {
+			return !lastExpiry[subject{name, leaf.PublicKeyAlgorithm}].After(leaf.NotAfter)
+		})
+	})
 }
 
 // subjectNames returns the host names and addresses of leaf, or else its common name or file.

@@ -175,7 +175,7 @@ func (f *fronts) wantOrders(after string, want int) {
 	f.t.Log(time.Now().Format("05.0"), after)
 }
 
-// newFronts starts pebble on host 5.
+// newFronts starts pebble on host 5. The caller sets the program.
 func newFronts(t *testing.T) *fronts {
 	lab.Need(t, "root", "ip", "nft")
 	t.Parallel()
