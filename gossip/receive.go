@@ -29,11 +29,15 @@ type receiver struct {
 	parser *wire.Parser
 	beat   wire.Beat
 	note   wire.Note
+
+	unicast *Unicast // the link's transport, if it is one
+	port    uint16   // source port of the current datagram
 }
 
 // receiveLoop reads datagrams until the transport is closed.
 func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
 	r := receiver{g: g, link: l, parser: wire.NewParser(g.cluster)}
+	r.unicast, _ = l.Transport.(*Unicast)
 	buf := make([]byte, readBufferSize)
 	backoff := minReceiveBackoff
 	for {
@@ -55,6 +59,7 @@ func (g *Gossiper) receiveLoop(ctx context.Context, l *link) {
 		}
 		backoff = minReceiveBackoff
 		l.health.recordReceiveSuccess()
+		r.port = from.Port()
 		r.handleDatagram(buf[:n], from.Addr())
 	}
 }
@@ -108,6 +113,9 @@ func (r *receiver) handleDatagram(b []byte, from netip.Addr) {
 		select {
 		case g.changed <- struct{}{}:
 		default:
+		}
+		if r.unicast != nil {
+			r.unicast.recordAcceptedBeat(netip.AddrPortFrom(from, r.port), len(b), r.beat.Node.Interval)
 		}
 		// Reply at once to a node that has just started, is new, or is back after a partition: it
 		// needs to know its peers, and it rejects our requests until it has received one of our

@@ -43,9 +43,16 @@ type peerResolver struct {
 	wg     sync.WaitGroup
 
 	peers     []*resolvedPeer
-	addrs     atomic.Pointer[[]netip.AddrPort]
+	hasNames  bool // some peers are names
+	addrs     atomic.Pointer[peerAddrs]
 	mu        sync.Mutex // guards publishAddrs and the addrs of peers that are names
 	truncated bool       // there are more than MaxPeers addresses, and this was logged
+}
+
+// peerAddrs is an immutable set of the addresses of all peers.
+type peerAddrs struct {
+	list     []netip.AddrPort
+	contains map[netip.AddrPort]bool // also has this node, and the addresses beyond MaxPeers
 }
 
 // resolvedPeer is a peer with its last known addresses.
@@ -86,6 +93,7 @@ func newPeerResolver(cfg *UnicastConfig, peers []Peer, previous *peerResolver) *
 	d.publishAddrs() // no other goroutine is running yet
 	for _, k := range d.peers {
 		if !k.AddrPort().IsValid() {
+			d.hasNames = true
 			d.wg.Go(func() { d.refreshLoop(ctx, k) })
 		}
 	}
@@ -297,8 +305,7 @@ func (d *peerResolver) publishAddrs() {
 			"limit", MaxPeers)
 	}
 	d.truncated = truncated
-	addrs = addrs[:min(len(addrs), MaxPeers)]
-	d.addrs.Store(&addrs)
+	d.addrs.Store(&peerAddrs{addrs[:min(len(addrs), MaxPeers)], seen})
 }
 
-func (d *peerResolver) currentAddrs() []netip.AddrPort { return *d.addrs.Load() }
+func (d *peerResolver) currentAddrs() []netip.AddrPort { return d.addrs.Load().list }

@@ -10,6 +10,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/gossip/wire"
 )
 
 // UnicastConfig configures gossip for networks without multicast or broadcast.
@@ -26,7 +30,8 @@ type UnicastConfig struct {
 }
 
 // Unicast is a [Transport] that sends a separate datagram to each peer. It resolves names every 30
-// s, and keeps a name's previous addresses if the lookup fails.
+// s, and keeps a name's previous addresses if the lookup fails. If any peer is a name, beats also
+// go to accepted senders that DNS does not list yet.
 type Unicast struct {
 	cfg      UnicastConfig
 	conn     *net.UDPConn
@@ -36,6 +41,8 @@ type Unicast struct {
 	closed atomic.Bool
 	peers  atomic.Pointer[peerResolver]
 	copies Copies
+
+	newcomers newcomerSet
 }
 
 // ListenUnicast opens the socket and starts resolving the peers, which continues until Close.
@@ -93,11 +100,23 @@ func (u *Unicast) Send(b []byte) error {
 	if u.closed.Load() {
 		return net.ErrClosed
 	}
-	return u.copies.Send(u.conn, b, u.peers.Load().currentAddrs())
+	listed := u.peers.Load().addrs.Load()
+	if wire.IsNote(b) { // notes would use up the newcomers' credit for beats
+		return u.copies.Send(u.conn, b, listed.list)
+	}
+	return u.copies.Send(u.conn, b, u.newcomers.addRecipients(listed, len(b), time.Now()))
+}
+
+// recordAcceptedBeat makes the sender of a datagram of the given size a newcomer, if DNS may yet
+// list it. A list of plain addresses is complete.
+func (u *Unicast) recordAcceptedBeat(from netip.AddrPort, size int, interval time.Duration) {
+	if peers := u.peers.Load(); peers.hasNames && !peers.addrs.Load().contains[from] {
+		u.newcomers.recordBeat(from, size, time.Now().Add(node.Beats(interval, node.SilentBeats)))
+	}
 }
 
 // Fanout returns the number of datagrams per Send, which is the number of known peer addresses.
-func (u *Unicast) Fanout() int { return len(u.peers.Load().currentAddrs()) }
+func (u *Unicast) Fanout() int { return len(u.peers.Load().currentAddrs()) + u.newcomers.len() }
 
 // Receive implements [Transport].
 func (u *Unicast) Receive(b []byte) (int, netip.AddrPort, error) {
