@@ -94,6 +94,7 @@ type Agent struct {
 	healthChecks *healthChecker
 	ports        *listeners.Ports
 	certs        *acmeComponent
+	readiness    *readiness
 	sharedAddrs  *sharedAddresses
 	mirrors      *mirror.Set
 	agentCheck   *interop.AgentCheck
@@ -221,6 +222,7 @@ func (a *Agent) supervise(ctx context.Context) (replaced bool) {
 			a.reloadMu.Lock()
 			a.components.Repair()
 			a.reloadMu.Unlock()
+			a.retired.Requests() // forgets exited processes before their IDs are reused
 		case result := <-a.upgradeRequests:
 			if a.upgrade(ctx, result) {
 				return true
@@ -255,8 +257,10 @@ func (a *Agent) shutdown(ctx context.Context) {
 	a.notify(notifyStopping)
 	a.log.Info("shutting down", "requests", a.handler.InFlight())
 	_ = a.setState(node.Leaving) // this transition cannot fail
-	// Peers send requests until they notice, so this wait is not limited by proxy.drain.
-	component.Sleep(ctx, min(a.components.Leave(ctx), maxLeaveDelay))
+	// Peers and outer load balancers send requests until they notice, so this wait is not limited
+	// by proxy.drain.
+	peerDelay := min(a.components.Leave(ctx), maxLeaveDelay)
+	component.Sleep(ctx, max(peerDelay, a.config.Load().Proxy.ShutdownDelay))
 	ctx, cancel := context.WithTimeout(ctx, a.config.Load().Proxy.Drain)
 	defer cancel()
 	a.drainRequests(ctx)
@@ -273,7 +277,7 @@ func (a *Agent) drainRequests(ctx context.Context) {
 	a.log.Info("shutdown complete; no requests were aborted")
 }
 
-// maxLeaveDelay caps the shutdown delay when the beat or agent-check interval is long.
+// maxLeaveDelay caps the wait for peers when the beat or agent-check interval is long.
 const maxLeaveDelay = 11 * time.Second
 
 // State returns the member state that the agent announces.

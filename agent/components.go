@@ -23,6 +23,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	a.accessLog = accesslog.New(a.log)
 	a.origins = &originMonitor{dnsCache: a.dnsCache, onHealthChange: a.announceChange}
 	a.farms = &farmRegistry{config: &a.config, store: a.farmStore}
+	a.readiness = a.newReadiness()
 	a.keys = &keyManager{agent: a}
 	a.certs = a.newCertificates()
 	a.transports = &transportManager{gossip: a.gossip, config: a.config.Load, log: a.log}
@@ -66,6 +67,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 		heartbeats,
 		a.healthChecks,
 		a.mirrors,
+		a.readiness,
 		a.sharedAddrs,
 		&controlServer{agent: a},
 		a.newConnLimiter(),

@@ -28,14 +28,14 @@ type Command struct {
 	Force  bool   `json:"force"`  // drain even the last member of a farm
 }
 
-// Standing is a node's status according to its last beat.
+// Standing is a node's status, mostly according to its last beat.
 type Standing struct {
 	ID       string   `json:"id"`
 	Name     string   `json:"name"`
-	State    string   `json:"state"`  // up, draining, leaving or silent
-	Beat     uint64   `json:"beat"`   // beat sequence number
-	Direct   bool     `json:"direct"` // announce-only: its agent sees no requests
-	Requests int      `json:"requests"`
+	State    string   `json:"state"`    // up, draining, leaving or silent
+	Beat     uint64   `json:"beat"`     // beat sequence number
+	Direct   bool     `json:"direct"`   // announce-only: its agent sees no requests
+	Requests int      `json:"requests"` // in flight, except upgraded connections
 	Arrivals float64  `json:"arrivals"` // requests per second
 	LastOf   []string `json:"last_of"`  // farms that the drain left without a member
 }
@@ -71,6 +71,8 @@ func (a *Agent) initCommands() {
 		a.state.mu.Unlock()
 	}
 	a.commands.lastChange.Store(&last)
+	channel.Handle(a.channel, requestsMessage, func(*node.Node) error { return nil },
+		func(*node.Node, struct{}) (int, error) { return a.countRequests(), nil })
 	for verb := range stateByCommand {
 		channel.Handle(a.channel, verb, func(from *node.Node) error {
 			if slices.Contains(a.config.Load().Node.Obey, verb) {
@@ -178,7 +180,48 @@ func (a *Agent) handleCommand(ctx context.Context, c Command) (Standing, error) 
 	for _, svc := range n.Services {
 		s.Requests, s.Arrivals = s.Requests+svc.InFlight, s.Arrivals+svc.Arrivals
 	}
+	if n.ID == a.state.id {
+		s.Requests = max(s.Requests, a.countRequests())
+	} else if c.Do == "" && s.State == node.Draining.String() && n.Counts && !n.Direct {
+		requests, err := a.fetchRequestCount(ctx, n)
+		if err != nil {
+			return Standing{}, fmt.Errorf("count the requests of %s: %w", s.Name, err)
+		}
+		s.Requests = max(s.Requests, requests)
+	}
 	return s, nil
+}
+
+// requestsMessage is the channel message that asks a node for the result of countRequests.
+const requestsMessage = "requests"
+
+// ownRequests returns the requests in flight in this process, except upgraded connections.
+func (a *Agent) ownRequests() int { return max(a.handler.InFlight()-a.handler.Tunnels(), 0) }
+
+// countRequests returns the requests that stopping this host would abort. Unlike beats, it includes
+// those that are proxied to other hosts and those of the processes that upgrades have replaced.
+func (a *Agent) countRequests() int {
+	total := a.ownRequests()
+	for _, requests := range a.retired.Requests() {
+		total += requests
+	}
+	return total
+}
+
+// fetchRequestCount asks another node for its requests. It returns 0 if the node cannot be asked,
+// because it is too old or keys are not enforced. It retries, since the node may be upgrading.
+func (a *Agent) fetchRequestCount(ctx context.Context, n *node.Node) (requests int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for {
+		err = a.channel.Call(ctx, n, requestsMessage, struct{}{}, &requests)
+		if _, rejected := errors.AsType[channel.RemoteError](err); rejected || errors.Is(err, channel.ErrNoKeys) {
+			return 0, nil
+		}
+		if err == nil || !component.Sleep(ctx, 250*time.Millisecond) {
+			return requests, err
+		}
+	}
 }
 
 func (a *Agent) dispatchCommand(ctx context.Context, n *node.Node, c Command) (last []string, err error) {

@@ -11,7 +11,7 @@ import (
 // A reload that fails is on the map as long as the file in use is not the one that stands there.
 func TestFailedReloadFinding(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}", Options{})
+	f := start(t, "{head}clients = false", Options{})
 	f.write("{head}\nnonsense = 1")
 	if err := f.Reload(); err == nil {
 		t.Fatal("a file with a mistake was taken over")
@@ -23,7 +23,7 @@ func TestFailedReloadFinding(t *testing.T) {
 	if _, page := f.get("/backhand/metrics"); !strings.Contains(page, `backhand_finding{kind="reload"} 1`) {
 		t.Errorf("no metric says so:\n%s", page)
 	}
-	f.write("{head}")
+	f.write("{head}clients = false")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}

@@ -78,6 +78,7 @@ func (rs *proxyConfigurer) buildSite(cfg *config.Config, serves []*localOrigin) 
 	site.Status = status.NewHandler(status.Config{
 		Prefix: cfg.Status.Path, Source: rs.agent.statusInfo, Metrics: rs.agent.metrics.Handler(), Explain: rs.agent.explainForStatusPage,
 		Allow: func(addr netip.Addr) bool { return component.ContainsAddr(allow, addr) },
+		Ready: rs.agent.readiness.checkReady,
 	})
 	for _, s := range serves {
 		site.Origins = append(site.Origins, rs.proxyOrigin(s))

@@ -76,7 +76,10 @@ func (s *sharedAddresses) serveReport(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	cfg := a.config.Load()
-	view, note := s.claims.Update(report, a.state.id, s.readiness(now), countLivePeers(a.snapshot.Load(), now), now)
+	view, note := s.claims.Update(report, sharedip.AgentState{
+		ID: a.state.id, Readiness: s.readiness(now), CannotServe: !a.readiness.canServe(),
+		LivePeers: countLivePeers(a.snapshot.Load(), now),
+	}, now)
 	if note != nil {
 		_ = a.gossip.Tell(note) // gossip reports send errors as a finding
 	}

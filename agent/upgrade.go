@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -46,6 +47,7 @@ type upgradeState struct {
 	upgradeMu       sync.RWMutex            // locked by an upgrade; unlocked if it fails
 	gossipGap       receiveGap
 	successorBeat   atomic.Pointer[beatPosition] // last beat sent by the new process
+	retired         upgrade.Retired              // old processes
 }
 
 type upgradeResult struct {
@@ -154,7 +156,7 @@ func (a *Agent) handOver(ctx context.Context) (_ *upgrade.Successor, version str
 		return nil, "", fail(err)
 	}
 	a.gossipGap.begin(time.Now())
-	handover := upgrade.NewHandover()
+	handover := upgrade.NewHandover().Put("retired", a.retired.Requests())
 	resume := a.components.HandOver(handover)
 	if err = next.Send(handover); err == nil {
 		err = receiveFromSuccessor(next, "serves", new(bool))
@@ -226,16 +228,31 @@ type beatPosition struct{ Boot, Sequence uint64 }
 const successorPollInterval = 250 * time.Millisecond
 
 // followSuccessor keeps the old process in step with the new one until ctx is done. Only the new
-// one gets logrotate's signals and sends the beats that hop signatures must refer to.
+// one gets logrotate's signals and sends the beats that hop signatures must refer to, and only
+// this one knows the requests that it has left.
 func (a *Agent) followSuccessor(ctx context.Context) {
 	agent := NewClient(a.state.dir)
 	for component.Sleep(ctx, successorPollInterval) {
 		a.accessLog.Reopen()
+		// After an error the previous count applies.
+		_ = agent.call(ctx, http.MethodPost, "/retired", retiredReport{os.Getpid(), a.ownRequests()}, nil)
 		var b beatPosition
 		if a.keys.ring.Load() != nil && agent.call(ctx, http.MethodGet, "/beat", nil, &b) == nil {
 			a.successorBeat.Store(&b)
 		}
 	}
+}
+
+// retiredReport is an old process's number of requests. Its field names are part of the protocol.
+type retiredReport struct{ PID, Requests int }
+
+func (a *Agent) serveRetiredReport(w http.ResponseWriter, r *http.Request) {
+	var report retiredReport
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&report); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	a.retired.Record(report.PID, report.Requests)
 }
 
 // latestBeat returns this node's last beat, whichever process sent it.
@@ -344,6 +361,13 @@ func (a *Agent) acquireState(cfg *config.Config) (err error) {
 	if err != nil {
 		return fmt.Errorf("no handover from the old process: %w", err)
 	}
+	var earlier map[int]int
+	a.handover.Get("retired", &earlier)
+	for pid, requests := range earlier {
+		a.retired.Record(pid, requests)
+	}
+	// Older agents send no reports, but exit after their last request.
+	a.retired.Record(conn.CreatorPID(), 1)
 	a.state, err = inheritState(cfg.Node.StateDir, a.handover)
 	return err
 }

@@ -226,6 +226,7 @@ func (at *attempt) endActivity(result node.Result) {
 
 // countTunnel counts an upgraded connection as an open stream.
 func (at *attempt) countTunnel(n int) {
+	at.x.h.tunnels.Add(int64(n))
 	if at.live != nil {
 		at.live.AddTunnels(int64(n))
 	}

@@ -69,6 +69,7 @@ type Handler struct {
 	exchangePool    sync.Pool // of *exchange
 	pools           *pool.Set
 	inFlight        inFlightCounter
+	tunnels         atomic.Int64 // included in inFlight
 	connLimiter     connLimiter
 	retriesInFlight atomic.Int64
 	rejectedBy      hop.AuthFailures // nodes that reject our hops
@@ -164,6 +165,9 @@ func (f *inFlightCounter) wait(ctx context.Context) error {
 
 // InFlight returns the number of requests in flight, including tunnels but not the status page.
 func (h *Handler) InFlight() int { return int(h.inFlight.n.Load()) }
+
+// Tunnels returns how many of the requests in flight are upgraded connections, such as WebSockets.
+func (h *Handler) Tunnels() int { return int(h.tunnels.Load()) }
 
 // Drain waits until InFlight is zero or ctx ends, and then closes idle connections to members. The
 // error says how many requests remain. The caller must stop new requests. Drain does not wait for

@@ -167,6 +167,13 @@ var findingKinds = []findingKind{
 		fix:     "Give each a unique `node.name` or host name.",
 	},
 	{
+		name:     "no_routes",
+		headline: "has no routes",
+		meaning: "The agent accepts clients but has no `[[route]]` or `[[serve]]`, so every " +
+			"request gets 404.",
+		fix: "Add a route, or set `clients = false` on a listener that is only for the status page.",
+	},
+	{
 		name:     "nobody",
 		headline: "receives no beats",
 		meaning:  "Gossip is configured, but no other agent has been seen.",

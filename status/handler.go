@@ -1,6 +1,7 @@
 package status
 
 import (
+	"context"
 	"encoding/json"
 	"html/template"
 	"net/http"
@@ -29,6 +30,8 @@ type Config struct {
 	Metrics http.Handler
 	// Explain explains URLs entered on the page. If nil, the page has no such form.
 	Explain Explainer
+	// Ready returns an error while an agent that is up cannot serve yet. Optional.
+	Ready func(context.Context) error
 	// Now returns the current time. Default: time.Now.
 	Now func() time.Time
 }
@@ -39,7 +42,7 @@ type Config struct {
 //	view.json   the same data as JSON
 //	metrics     Prometheus metrics
 //	live        200 while the process runs
-//	ready       200 if the agent accepts requests, 503 while it is draining or shutting down
+//	ready       200 if the agent accepts requests, 503 while it is starting, draining or stopping
 //
 // The TCP peer and every address in X-Forwarded-For, X-Real-Ip and Forwarded must be allowed.
 // Otherwise the response is 403, regardless of the path.
@@ -200,11 +203,17 @@ func (h *handler) serveLive(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "live")
 }
 
-func (h *handler) serveReady(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) serveReady(w http.ResponseWriter, r *http.Request) {
 	_, info := h.cfg.Source()
 	if s := agentState(info.State); s != Up {
 		writeText(w, http.StatusServiceUnavailable, string(s)+": accepts no new requests")
 		return
+	}
+	if h.cfg.Ready != nil {
+		if err := h.cfg.Ready(r.Context()); err != nil {
+			writeText(w, http.StatusServiceUnavailable, err.Error())
+			return
+		}
 	}
 	writeText(w, http.StatusOK, "ready")
 }

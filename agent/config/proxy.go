@@ -33,6 +33,8 @@ type Proxy struct {
 	Idle       time.Duration // keep-alive timeout of client connections
 	Drain      time.Duration // graceful shutdown timeout for requests in flight
 
+	ShutdownDelay time.Duration // how long a stopping agent fails readiness but accepts requests
+
 	MaxBody    int64 // request body bytes; 0: no limit
 	MaxHead    int   // header bytes of a request or response
 	MaxFields  int   // header lines of a request or response
@@ -72,6 +74,7 @@ func (p *parser) readProxy(s *section) {
 	x.ClientIdle = s.Duration("client_idle", proxy.DefaultClientIdle, 100*time.Millisecond, day)
 	x.Idle = s.Duration("idle", proxy.DefaultKeepAlive, time.Second, day)
 	x.Drain = s.Duration("drain", 30*time.Second, 0, time.Hour)
+	x.ShutdownDelay = s.Duration("shutdown_delay", 0, 0, time.Hour)
 
 	x.MaxBody = s.Size("max_body", 0, 0, 1<<50)
 	x.MaxHead = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHeaderBytesLimit))

@@ -123,8 +123,8 @@ func currentUserName() string {
 	return cmp.Or(os.Getenv("SUDO_USER"), name)
 }
 
-// waitUntilIdle polls until the node's beats report no requests. It ignores the first beat, which
-// covers a period in which some load balancers may not have known about the drain.
+// waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
+// period in which some load balancers may not have known about the drain.
 func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 	if s.Direct {
 		return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces "+

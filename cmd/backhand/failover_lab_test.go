@@ -40,7 +40,12 @@ func manualBlock(t *testing.T, page, language string) string {
 }
 
 func newTwoBalancers(t *testing.T, more string) *twoBalancers {
-	b := &twoBalancers{Lab: lab.New(t, 4), t: t, dir: t.TempDir()}
+	return startTwoBalancers(t, lab.New(t, 4), "10.58.4", more)
+}
+
+// startTwoBalancers starts the agents, which reach each other in the given /24 network.
+func startTwoBalancers(t *testing.T, l *lab.Lab, network, more string) *twoBalancers {
+	b := &twoBalancers{Lab: l, t: t, dir: t.TempDir()}
 	ln, err := b.Host(3).Listen(t.Context(), "tcp", "127.0.0.1:8080")
 	if err != nil {
 		t.Fatal(err)
@@ -57,11 +62,11 @@ func newTwoBalancers(t *testing.T, more string) *twoBalancers {
 			role = "[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
 		}
 		b.write(b.file(i, "toml"), fmt.Sprintf(`cluster = "web"
-node = { name = "host%d", address = "10.58.4.%[1]d:80", state_dir = %q, speed = 1 }
-gossip = { send = ["239.255.221.20:4445,1"], accept = ["10.58.4.0/24"] }
+node = { name = "host%d", address = "%[4]s.%[1]d:80", state_dir = %q, speed = 1 }
+gossip = { send = ["239.255.221.20:4445,1"], accept = ["%[4]s.0/24"] }
 listen = [{ address = ":80" }]
 proxy = { drain = "1s" }
-%s`, i, b.file(i, "d"), role))
+%[3]s`, i, b.file(i, "d"), role, network))
 		b.agents[i] = b.start(i, "run")
 	}
 	b.served("10.58.4.1")
@@ -162,6 +167,7 @@ func TestFailover(t *testing.T) {
 	lab.Need(t, "root")
 	sideBySide(t, map[string]func(*testing.T){
 		"addresses move": sharedAddressesMove, "one in use stays": addressInUseIsLeftAlone,
+		"holder without members": holderWithoutMembersYields, "holder without clients": holderWithoutClientsYields,
 		"keepalived": recipeForKeepalived, "A records": recipeOfARecords,
 	})
 }

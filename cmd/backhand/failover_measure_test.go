@@ -95,6 +95,26 @@ func TestMeasureFailover(t *testing.T) {
 	}
 }
 
+// TestMeasureYield measures how long a holder that cannot serve keeps its address.
+func TestMeasureYield(t *testing.T) {
+	lab.Need(t, "root")
+	for name, fault := range map[string]func(b *twoBalancers, i int){
+		"no members":           (*twoBalancers).blockMembers,
+		"no members, no beats": (*twoBalancers).cutPrivateNetwork,
+		"no clients":           (*twoBalancers).Isolate,
+	} {
+		for family, address := range map[string]string{"IPv4": sharedV4, "IPv6": sharedV6} {
+			t.Run(name+" "+family, func(t *testing.T) {
+				t.Parallel()
+				b := newBalancersWithPrivateNetwork(t, address)
+				time.Sleep(2*time.Second + rand.N(time.Second)) // at no fixed point of any period
+				gap := b.longestGap(address, func() { fault(b, 1); time.Sleep(7 * time.Second) })
+				t.Logf("%s, %s: gap %.2f s; host1 held it, now %v", name, family, gap.Seconds(), b.holders(address))
+			})
+		}
+	}
+}
+
 // TestMeasureARecords makes the other table there.
 func TestMeasureARecords(t *testing.T) {
 	lab.Need(t, "dnsmasq", "curl", "python3", "chromium")

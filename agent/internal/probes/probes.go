@@ -1,6 +1,7 @@
 // Package probes detects nodes whose beats arrive but which requests cannot reach, for example
 // because a firewall passes only UDP, node.address is wrong, or gossip.accept excludes this host.
-// Clients do not notice this while other members take the requests.
+// Clients do not notice this while other members take the requests. It also determines whether this
+// host reaches any member at all.
 package probes
 
 import (
@@ -43,8 +44,7 @@ type Prober struct {
 	failed map[node.ID]status.Finding
 }
 
-// Nodes returns one member for each live peer in the selected farms that is safe to probe. An
-// unauthenticated beat can claim any address, so it counts only if it came from that address.
+// Nodes returns one member for each live peer in the selected farms that is safe to probe.
 func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*node.Member) {
 	seen := map[node.ID]bool{s.Self: true}
 	for _, f := range s.Farms {
@@ -53,12 +53,19 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 		}
 		for _, m := range f.Candidates {
 			n := m.Node
-			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirmBeats) && (n.Key != 0 || n.From.Unmap() == n.Addr.Addr()) {
+			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirmBeats) && isSafeToProbe(m) {
 				seen[n.ID], all = true, append(all, m)
 			}
 		}
 	}
 	return all
+}
+
+// isSafeToProbe reports whether m's address is trustworthy. An unauthenticated beat can claim any
+// address, so it counts only if it came from that address.
+func isSafeToProbe(m *node.Member) bool {
+	n := m.Node
+	return n == nil || n.Key != 0 || n.From.Unmap() == n.Addr.Addr()
 }
 
 // Run implements [component.Component].

@@ -19,12 +19,16 @@ import (
 
 // neighborConn probes for and announces one address on a link, using ARP (RFC 5227) or neighbor
 // discovery (RFC 4861, 4862). Incoming packets are not parsed: a BPF filter passes only those that
-// claim the address.
+// concern the address.
 type neighborConn struct {
 	ifi    *net.Interface
 	addr   netip.Addr
 	conn   *packet.Conn
 	broken bool // the interface went down
+
+	// Set by poll, and cleared by the caller that uses them.
+	claimedBy, repliedBy string // MAC addresses
+	requested            bool
 }
 
 const (
@@ -33,12 +37,13 @@ const (
 	arpReply   = 2
 )
 
-func openNeighborConn(ifi *net.Interface, a netip.Addr) (*neighborConn, error) {
-	protocol := unix.ETH_P_IPV6
-	if a.Is4() {
-		protocol = unix.ETH_P_ARP
-	}
-	filter, err := bpf.Assemble(addressFilter(a))
+var broadcastMAC = bytes.Repeat([]byte{0xff}, macSize)
+
+func openNeighborConn(
+	ifi *net.Interface, a netip.Addr, filterFor func(netip.Addr) (protocol int, filter []bpf.Instruction),
+) (*neighborConn, error) {
+	protocol, instructions := filterFor(a)
+	filter, err := bpf.Assemble(append(instructions, bpf.RetConstant{}))
 	if err != nil {
 		return nil, err
 	}
@@ -49,42 +54,89 @@ func openNeighborConn(ifi *net.Interface, a netip.Addr) (*neighborConn, error) {
 	return &neighborConn{ifi: ifi, addr: a, conn: conn}, nil
 }
 
-// addressFilter returns a BPF filter for ARP packets with sender a, or for on-link neighbor
-// advertisements with target a.
-func addressFilter(a netip.Addr) (filter []bpf.Instruction) {
-	want := func(at, size int, value uint32) {
-		filter = append(filter, bpf.LoadAbsolute{Off: uint32(at), Size: size}, bpf.JumpIf{Val: value, SkipTrue: 1}, bpf.RetConstant{})
-	}
-	at := 8 + macSize
-	if a.Is6() {
-		want(6, 2, unix.IPPROTO_ICMPV6<<8|255) // next header, hop limit
-		want(ipv6.HeaderLen, 1, uint32(ipv6.ICMPTypeNeighborAdvertisement))
-		at = ipv6.HeaderLen + 8
-	}
-	for word := range slices.Chunk(a.AsSlice(), 4) {
-		want(at, 4, binary.BigEndian.Uint32(word))
-		at += 4
-	}
-	return append(filter, bpf.RetConstant{Val: 1})
+// The filter classifies a packet by the length to which it truncates it.
+const (
+	packetClaim   = iota + 1 // an ARP request from the address
+	packetReply              // an ARP reply from it, or a neighbor advertisement for it
+	packetRequest            // a probe for it from a host that can serve
+)
+
+// packetField is a condition on a packet: size bytes at the offset have the value.
+type packetField struct {
+	offset, size int
+	value        uint32
 }
 
-// readConflict returns the MAC address of another host that has claimed the address since the last
-// call, or "". It polls the socket directly, so that a busy host misses no queued reply.
-func (n *neighborConn) readConflict() (mac string) {
+func addressFields(offset int, a netip.Addr) (fields []packetField) {
+	for word := range slices.Chunk(a.AsSlice(), 4) {
+		fields, offset = append(fields, packetField{offset, 4, binary.BigEndian.Uint32(word)}), offset+4
+	}
+	return fields
+}
+
+// acceptAs returns BPF instructions that accept a packet with all the fields, and otherwise go on.
+func acceptAs(class uint32, fields []packetField, more ...packetField) (filter []bpf.Instruction) {
+	fields = slices.Concat(fields, more)
+	for i, f := range fields {
+		filter = append(filter, bpf.LoadAbsolute{Off: uint32(f.offset), Size: f.size},
+			bpf.JumpIf{Val: f.value, SkipFalse: uint8(2*(len(fields)-i) - 1)})
+	}
+	return append(filter, bpf.RetConstant{Val: class})
+}
+
+// Offsets in an IPv6 header.
+const (
+	ipv6PayloadLength = 4
+	ipv6NextHeader    = 6
+	ipv6Source        = 8
+)
+
+// addressFilter returns the protocol and the filter for the on-link packets that concern a.
+func addressFilter(a netip.Addr) (protocol int, filter []bpf.Instruction) {
+	if a.Is4() {
+		const operation, sender, targetHardware, target = 6, 14, 18, 24
+		return unix.ETH_P_ARP, slices.Concat(
+			acceptAs(packetReply, addressFields(sender, a), packetField{operation, 2, arpReply}),
+			acceptAs(packetClaim, addressFields(sender, a)),
+			acceptAs(packetRequest, addressFields(target, a),
+				packetField{sender, 4, 0}, packetField{targetHardware, 4, 0}))
+	}
+	message := func(kind ipv6.ICMPType) []packetField {
+		return append([]packetField{
+			{ipv6NextHeader, 2, unix.IPPROTO_ICMPV6<<8 | 255}, // and the hop limit
+			{ipv6.HeaderLen, 1, uint32(kind)},
+		}, addressFields(ipv6.HeaderLen+8, a)...)
+	}
+	probe := append(addressFields(ipv6Source, netip.IPv6Unspecified()), packetField{ipv6PayloadLength, 2, 24})
+	return unix.ETH_P_IPV6, slices.Concat(
+		acceptAs(packetReply, message(ipv6.ICMPTypeNeighborAdvertisement)),
+		acceptAs(packetRequest, message(ipv6.ICMPTypeNeighborSolicitation), probe...))
+}
+
+// poll records the packets from other hosts that have arrived. It reads the socket directly, so
+// that a busy host misses no queued reply.
+func (n *neighborConn) poll() {
 	raw, err := n.conn.SyscallConn()
 	if err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			for i := 0; i < 1000 && err == nil; i++ {
+				var class int
 				var from unix.Sockaddr
-				_, from, err = unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_DONTWAIT)
-				if l, ok := from.(*unix.SockaddrLinklayer); ok && !bytes.Equal(l.Addr[:macSize], n.ifi.HardwareAddr) {
-					mac = net.HardwareAddr(l.Addr[:macSize]).String()
+				class, from, err = unix.Recvfrom(int(fd), make([]byte, packetRequest), unix.MSG_DONTWAIT)
+				switch l, ok := from.(*unix.SockaddrLinklayer); {
+				case !ok || bytes.Equal(l.Addr[:macSize], n.ifi.HardwareAddr):
+				case class == packetRequest:
+					n.requested = true
+				default:
+					n.claimedBy = net.HardwareAddr(l.Addr[:macSize]).String()
+					if class == packetReply {
+						n.repliedBy = n.claimedBy
+					}
 				}
 			}
 		})
 	}
 	n.broken = n.broken || err != nil && !errors.Is(err, unix.EAGAIN)
-	return mac
 }
 
 // isBoundTo reports whether the socket still works and is bound to ifi.
@@ -95,16 +147,37 @@ func (n *neighborConn) isBoundTo(ifi *net.Interface) bool {
 func (n *neighborConn) close() { _ = n.conn.Close() }
 
 // probe asks who has the address. It sends no source address, so no neighbor cache changes.
-func (n *neighborConn) probe() error {
+//
+// A host that cannot serve uses a variant that the kernel replies to just the same, but that makes
+// no holder yield: a broadcast target hardware address, or a nonce option (RFC 7527).
+func (n *neighborConn) probe(canServe bool) error {
 	if n.broken {
 		return fmt.Errorf("%s was down, so replies to an address probe would be missed", n.ifi.Name)
 	}
-	if n.addr.Is4() {
-		return n.sendARP(arpRequest, netip.IPv4Unspecified(), make([]byte, macSize))
+	targetHardware, option := make([]byte, macSize), []byte(nil)
+	if !canServe {
+		const nonce = 14
+		targetHardware, option = broadcastMAC, append([]byte{nonce, 1}, n.ifi.HardwareAddr...)
 	}
+	if n.addr.Is4() {
+		return n.sendARP(arpRequest, netip.IPv4Unspecified(), targetHardware)
+	}
+	return n.sendSolicitation(netip.IPv6Unspecified(), option)
+}
+
+// solicit sends an ordinary request for the address, as the kernel would.
+func (n *neighborConn) solicit(from netip.Addr) error {
+	if n.addr.Is4() {
+		return n.sendARP(arpRequest, from, make([]byte, macSize))
+	}
+	const sourceHardware = 1
+	return n.sendSolicitation(from, append([]byte{sourceHardware, 1}, n.ifi.HardwareAddr...))
+}
+
+func (n *neighborConn) sendSolicitation(from netip.Addr, option []byte) error {
 	a := n.addr.As16()
 	solicited := netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, a[13], a[14], a[15]})
-	return n.sendICMP(ipv6.ICMPTypeNeighborSolicitation, netip.IPv6Unspecified(), solicited, slices.Concat(make([]byte, 4), a[:]))
+	return n.sendICMP(ipv6.ICMPTypeNeighborSolicitation, from, solicited, slices.Concat(make([]byte, 4), a[:], option))
 }
 
 func (n *neighborConn) announce() error {
@@ -118,16 +191,20 @@ func (n *neighborConn) announce() error {
 
 func (n *neighborConn) sendARP(operation byte, sender netip.Addr, targetHardware []byte) error {
 	header := []byte{0, 1, 8, 0, macSize, 4, 0, operation} // Ethernet, IPv4
-	return n.send(bytes.Repeat([]byte{0xff}, macSize), header, n.ifi.HardwareAddr, sender.AsSlice(), targetHardware, n.addr.AsSlice())
+	return n.send(broadcastMAC, header, n.ifi.HardwareAddr, sender.AsSlice(), targetHardware, n.addr.AsSlice())
 }
 
 func (n *neighborConn) sendICMP(kind ipv6.ICMPType, from, group netip.Addr, body []byte) error {
-	message, err := (&icmp.Message{Type: kind, Body: &icmp.RawBody{Data: body}}).Marshal(icmp.IPv6PseudoHeader(from.AsSlice(), group.AsSlice()))
+	return n.sendICMPTo(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...), kind, from, group, body)
+}
+
+func (n *neighborConn) sendICMPTo(mac net.HardwareAddr, kind ipv6.ICMPType, from, to netip.Addr, body []byte) error {
+	message, err := (&icmp.Message{Type: kind, Body: &icmp.RawBody{Data: body}}).Marshal(icmp.IPv6PseudoHeader(from.AsSlice(), to.AsSlice()))
 	if err != nil {
 		return err
 	}
 	header := []byte{6 << 4, 0, 0, 0, 0, byte(len(message)), unix.IPPROTO_ICMPV6, 255}
-	return n.send(append([]byte{0x33, 0x33}, group.AsSlice()[12:]...), header, from.AsSlice(), group.AsSlice(), message)
+	return n.send(mac, header, from.AsSlice(), to.AsSlice(), message)
 }
 
 func (n *neighborConn) send(to net.HardwareAddr, parts ...[]byte) error {

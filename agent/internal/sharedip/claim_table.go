@@ -2,6 +2,7 @@ package sharedip
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -19,6 +20,12 @@ const (
 	maxClaims           = 256
 	// findingDelay is how long a problem must last to become a finding. A failover takes less.
 	findingDelay = 5 * time.Second
+
+	// Hosts notice at slightly different times that a whole farm has failed, and at more different
+	// times that it is back. A holder therefore yields only after a peer has been able to serve for
+	// minYieldDelay longer than neither was, up to maxYieldDelay.
+	minYieldDelay = time.Second
+	maxYieldDelay = 2500 * time.Millisecond
 )
 
 // Report is the message from a [Manager] to its agent. The two may be different versions, so fields
@@ -26,6 +33,16 @@ const (
 type Report struct {
 	Able, Holds []netip.Addr
 	Troubles    map[netip.Addr]string
+	CutOff      bool // from the clients, while a peer is not
+	LinkReport
+}
+
+// AgentState is the agent's part of a claim.
+type AgentState struct {
+	ID          node.ID
+	Readiness   Readiness
+	CannotServe bool
+	LivePeers   int
 }
 
 // ClusterView is the agent's response to a [Report].
@@ -47,6 +64,9 @@ type ClaimTable struct {
 	peerCounts   [3]uint16 // one per second, newest first; the last predates a healed partition
 	peerCountsAt time.Time
 	faultySince  map[netip.Addr]time.Time
+
+	unableSince      time.Time // zero while this host can serve
+	replaceableSince time.Time // zero unless, in addition, peers can take its place
 }
 
 type receivedClaim struct {
@@ -76,29 +96,61 @@ func (b *ClaimTable) expire(now time.Time) {
 	maps.DeleteFunc(b.claims, func(_ node.ID, c receivedClaim) bool { return now.Sub(c.at) > claimTTL })
 }
 
-// Update records the manager's report and the agent's readiness and peer count. It returns all
-// claims, and a note to broadcast if one is due.
-func (b *ClaimTable) Update(r Report, id node.ID, readiness Readiness, peers int, now time.Time) (n ClusterView, note []byte) {
+// Update records the manager's report and the agent's state. It returns all claims,
+// and a note to broadcast if one is due.
+func (b *ClaimTable) Update(r Report, agent AgentState, now time.Time) (n ClusterView, note []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Sub(b.peerCountsAt) >= time.Second {
-		b.peerCounts, b.peerCountsAt = [3]uint16{uint16(min(peers, math.MaxUint16)), b.peerCounts[0], b.peerCounts[1]}, now
+		b.peerCounts, b.peerCountsAt = [3]uint16{uint16(min(agent.LivePeers, math.MaxUint16)), b.peerCounts[0], b.peerCounts[1]}, now
 	}
 	b.expire(now)
-	n.Self = Claim{ID: id, Will: readiness, Hears: b.peerCounts[2], Able: r.Able, Holds: r.Holds}
-	b.self, b.claims[id], b.localErrors = id, receivedClaim{n.Self, now}, r.Troubles
+	n.Self = Claim{
+		ID: agent.ID, Hears: b.peerCounts[2], Able: r.Able, Holds: r.Holds,
+		CannotServe: agent.CannotServe || r.CutOff, LinkReport: r.LinkReport,
+	}
 	for _, c := range b.claims {
-		if c.ID != id {
+		if c.ID != agent.ID {
 			n.Peers = append(n.Peers, c.Claim)
 		}
 	}
 	slices.SortFunc(n.Peers, byID)
+	n.Self.Will = max(agent.Readiness, b.rankAbility(&n, r.CutOff, now))
+	b.self, b.claims[agent.ID], b.localErrors = agent.ID, receivedClaim{n.Self, now}, r.Troubles
 	note = n.Self.marshal()
 	if bytes.Equal(note, b.lastNote) && (now.Sub(b.lastNoteAt) < claimResendInterval || len(r.Able) == 0) {
 		return n, nil
 	}
 	b.lastNote, b.lastNoteAt = note, now
 	return n, note
+}
+
+// rankAbility returns the best readiness that this host's ability to serve allows. A host that
+// cannot serve gives way even to a draining one that can, but it keeps its addresses from others
+// that cannot serve either. cutOff needs no delay, because the manager has already waited.
+func (b *ClaimTable) rankAbility(n *ClusterView, cutOff bool, now time.Time) Readiness {
+	if !n.Self.CannotServe {
+		b.unableSince, b.replaceableSince = time.Time{}, time.Time{}
+		return Ready
+	}
+	b.unableSince = cmp.Or(b.unableSince, now)
+	replaceable := 0
+	for _, a := range n.Self.Able {
+		if slices.ContainsFunc(n.Peers, func(p Claim) bool { return p.wants(a) && !p.CannotServe }) {
+			replaceable++
+		}
+	}
+	if b.replaceableSince = cmp.Or(b.replaceableSince, now); replaceable == 0 {
+		b.replaceableSince = time.Time{}
+	}
+	delay := min(minYieldDelay+b.replaceableSince.Sub(b.unableSince), maxYieldDelay)
+	switch yields := replaceable > 0 && (cutOff || now.Sub(b.replaceableSince) >= delay); {
+	case len(n.Self.Holds) > 0 && !yields:
+		return Ready
+	case replaceable > 0 && replaceable == len(n.Self.Able):
+		return Leaving
+	}
+	return Standby
 }
 
 func byID(a, b Claim) int { return bytes.Compare(a.ID[:], b.ID[:]) }
@@ -136,7 +188,9 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.expire(now)
+	unable := false // some host would be a spare if it could serve
 	for id, c := range b.claims {
+		unable = unable || c.CannotServe && !c.holds(a) && slices.Contains(c.Able, a)
 		if c.holds(a) {
 			s.Holders = append(s.Holders, id)
 		} else if c.wants(a) {
@@ -153,6 +207,10 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
 	case len(s.Holders)+len(s.Spares) == 1:
 		s.Problem = fmt.Sprintf("no second node could take over the shared address %v", a)
+		if unable {
+			s.Remedy = "a standby reaches no member or is cut off from the clients: " +
+				"run 'backhand doctor' there"
+		}
 	default:
 		s.Remedy = ""
 		delete(b.faultySince, a)

@@ -16,7 +16,10 @@ import (
 const addrLifetime = 3 * time.Second
 
 // Host implements [Network] for the local host.
-type Host struct{ conns map[netip.Addr]*neighborConn }
+type Host struct {
+	conns     map[netip.Addr]*neighborConn
+	witnesses map[witnessKey]*witnessConn
+}
 
 // OpenHost returns a Host, or an error if the process lacks the required capabilities.
 func OpenHost() (*Host, error) {
@@ -26,13 +29,16 @@ func OpenHost() (*Host, error) {
 		return nil, errors.New("holding shared addresses requires CAP_NET_ADMIN and CAP_NET_RAW: " +
 			"start backhand-addresses.service or run as root, or use --list to only show them")
 	}
-	return &Host{conns: map[netip.Addr]*neighborConn{}}, nil
+	return &Host{conns: map[netip.Addr]*neighborConn{}, witnesses: map[witnessKey]*witnessConn{}}, nil
 }
 
 // Close closes all sockets.
 func (h *Host) Close() {
 	for _, n := range h.conns {
 		n.close()
+	}
+	for _, w := range h.witnesses {
+		w.close()
 	}
 }
 
@@ -48,7 +54,7 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	case old != nil && old.isBoundTo(ifi):
 		return nil
 	}
-	n, err := openNeighborConn(ifi, a)
+	n, err := openNeighborConn(ifi, a, addressFilter)
 	if err != nil {
 		return fmt.Errorf("listen for ARP or neighbor discovery on %s: %w", ifi.Name, err)
 	}
@@ -129,7 +135,16 @@ func (h *Host) Drop(a netip.Addr) error {
 }
 
 // Probe implements [Network].
-func (h *Host) Probe(a netip.Addr) error { return h.conns[a].probe() }
+func (h *Host) Probe(a netip.Addr, canServe bool) error { return h.conns[a].probe(canServe) }
+
+// Requested implements [Network].
+func (h *Host) Requested(a netip.Addr) (requested bool) {
+	if n := h.conns[a]; n != nil {
+		n.poll()
+		requested, n.requested = n.requested, false
+	}
+	return requested
+}
 
 // Announce implements [Network].
 func (h *Host) Announce(a netip.Addr) error { return h.conns[a].announce() }
@@ -140,6 +155,7 @@ func (h *Host) Conflict(a netip.Addr) (mac string, lower bool) {
 	if n == nil {
 		return "", false
 	}
-	mac = n.readConflict()
+	n.poll()
+	mac, n.claimedBy = n.claimedBy, ""
 	return mac, mac < n.ifi.HardwareAddr.String()
 }

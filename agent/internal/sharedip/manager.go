@@ -21,6 +21,17 @@ const (
 	announceBurst      = 3 // announcements after a change
 	announceRounds     = 5 * roundsPerSecond
 	agentTimeoutRounds = roundsPerSecond // longer than an upgrade of the agent
+
+	// These apply when probes, rather than claims, show that another host can serve. They
+	// correspond to minYieldDelay and maxYieldDelay.
+	minYieldRounds = 8
+	maxYieldRounds = 25
+	// yieldPositions is how far back in the queue a host moves after yielding.
+	yieldPositions = 4
+	// fastProbeRounds is how long an address that lost its claim is probed in every round.
+	fastProbeRounds = 3 * roundsPerSecond
+	// reofferRounds is the pause after releasing an address to a host that did not take it.
+	reofferRounds = 60 * roundsPerSecond
 )
 
 // Settings holds the [addresses] configuration.
@@ -38,12 +49,23 @@ type Network interface {
 	// Hold assigns a to the host for the next few seconds.
 	Hold(a netip.Addr) error
 	Drop(a netip.Addr) error
-	// Probe asks the link who has a. Announce tells it that this host does.
-	Probe(a netip.Addr) error
+	// Probe asks the link who has a, and shows its holder whether this host can serve.
+	Probe(a netip.Addr, canServe bool) error
+	// Requested reports whether a host that can serve has probed for a since the last call.
+	Requested(a netip.Addr) bool
+	// Announce tells the link that this host has a.
 	Announce(a netip.Addr) error
 	// Conflict returns the MAC address of another host that has claimed a since the last call, or
 	// "", and whether it is lower than this host's.
 	Conflict(a netip.Addr) (who string, lower bool)
+
+	// Links describes the interfaces that were selected for the addresses in of. It omits the
+	// shared addresses from their descriptions.
+	Links(of, shared []netip.Addr) []Link
+	// Solicit asks a neighbor for its MAC address and, if that is already known, may also ping it.
+	Solicit(link string, from, to netip.Addr, ping bool) error
+	// Replied returns a neighbor's strongest reply since the last call.
+	Replied(link string, a netip.Addr) Reply
 }
 
 // Manager acquires and releases the shared addresses of one host.
@@ -59,6 +81,8 @@ type Manager struct {
 	round            int
 	missedRounds     int // without a response from the agent
 	unbalancedRounds int // for which this host has held too many addresses
+	unableRounds     int // for which it has been unable to serve
+	links            linkMonitor
 }
 
 // addressState is the manager's state for one address.
@@ -74,6 +98,10 @@ type addressState struct {
 	// A host that uses the address on the link without a claim, and when it was seen.
 	conflictMAC                           string
 	firstConflictRound, lastConflictRound int
+
+	// The current series of probes from a host that can serve.
+	firstRequestRound, lastRequestRound int
+	yieldedRound                        int // when last released to that host; 0 once it took over
 }
 
 // Run manages the addresses until ctx is done, and then releases them.
@@ -136,9 +164,14 @@ func (m *Manager) step(ctx context.Context) {
 	if !m.refreshView(ctx) {
 		return
 	}
+	m.monitorLinks()
+	if m.unableRounds++; !m.view.Self.CannotServe {
+		m.unableRounds = 0
+	}
 	positions := m.view.queuePositions()
 	for _, a := range m.addresses {
 		position, free := positions[a.Addr]
+		m.trackRequests(a)
 		switch lower := m.detectConflict(a); {
 		case a.held:
 			m.defend(a, lower)
@@ -152,6 +185,37 @@ func (m *Manager) step(ctx context.Context) {
 	if r := m.report(); !slices.Equal(r.Holds, m.view.Self.Holds) {
 		_, _ = m.sendReport(ctx, r) // best effort; the next round repeats it
 	}
+}
+
+// monitorLinks watches the links of the addresses that a peer could hold too.
+func (m *Manager) monitorLinks() {
+	if m.round%roundsPerSecond == 0 {
+		contested := slices.DeleteFunc(slices.Clone(m.view.Self.Able), func(a netip.Addr) bool {
+			return !slices.ContainsFunc(m.view.Peers, func(p Claim) bool { return slices.Contains(p.Able, a) })
+		})
+		m.links.setLinks(m.Network.Links(contested, m.settings.Shared))
+	}
+	m.links.step(m.Network, m.round, slices.DeleteFunc(slices.Clone(m.view.Peers), func(p Claim) bool {
+		return !p.sharesWith(m.view.Self) || len(p.OwnAddrs) == 0 // older versions announce none
+	}))
+}
+
+// trackRequests records probes for a from hosts that can serve.
+func (m *Manager) trackRequests(a *addressState) {
+	if !m.Network.Requested(a.Addr) {
+		return
+	}
+	if m.round-a.lastRequestRound > roundsPerSecond {
+		a.firstRequestRound = m.round
+	}
+	a.lastRequestRound = m.round
+}
+
+// shouldYield reports whether this host cannot serve, while one that can keeps probing for a.
+func (m *Manager) shouldYield(a *addressState) bool {
+	return m.unableRounds >= minYieldRounds && a.lastRequestRound == m.round &&
+		m.round-a.firstRequestRound >= min(m.unableRounds/2, maxYieldRounds) &&
+		(a.yieldedRound == 0 || m.round-a.yieldedRound > reofferRounds)
 }
 
 // refreshView exchanges a report for the cluster view and reports whether that succeeded.
@@ -193,6 +257,7 @@ func (m *Manager) sendReport(ctx context.Context, r Report) (ClusterView, error)
 
 func (m *Manager) report() Report {
 	r := Report{Troubles: map[netip.Addr]string{}}
+	m.links.addToReport(&r)
 	for _, a := range m.addresses {
 		switch {
 		case a.err != nil:
@@ -200,6 +265,9 @@ func (m *Manager) report() Report {
 			continue
 		case !slices.Contains(m.view.Shared, a.Addr):
 			continue // the agent has not reloaded yet
+		case r.CutOff:
+			r.Troubles[a.Addr] = "this host is cut off: other hosts reply to another load balancer, " +
+				"but none replies on " + m.links.cutOff
 		case a.conflictMAC != "":
 			r.Troubles[a.Addr] = fmt.Sprintf("in use by %s, which is not a known node: "+
 				"remove the address from that host or, if it is a load balancer, run 'backhand doctor'",
@@ -217,6 +285,9 @@ func (m *Manager) report() Report {
 // address has just done so.
 func (m *Manager) detectConflict(a *addressState) bool {
 	mac, lower := m.Network.Conflict(a.Addr)
+	if !a.held && (mac != "" || m.view.peerHolds(a.Addr)) {
+		a.yieldedRound = 0
+	}
 	switch {
 	case m.view.peerHolds(a.Addr), mac == "" && m.round-a.lastConflictRound > 2*announceRounds:
 		a.conflictMAC = ""
@@ -233,14 +304,17 @@ func (m *Manager) detectConflict(a *addressState) bool {
 // tryAcquire probes an unclaimed address and takes it after enough unanswered probes.
 func (m *Manager) tryAcquire(a *addressState, position int) {
 	if a.conflictMAC != "" {
-		if m.round-a.lastConflictRound < roundsPerSecond/2 {
+		if m.round-a.firstConflictRound > fastProbeRounds && m.round-a.lastConflictRound < roundsPerSecond/2 {
 			return // probes are broadcast, so limit their rate
 		}
 		position++
 	}
+	if a.yieldedRound != 0 && m.round-a.yieldedRound <= reofferRounds {
+		position += yieldPositions
+	}
 	if a.unansweredProbes < baseProbes+position*probesPerPosition {
 		a.unansweredProbes++
-		m.handleError(a, m.Network.Probe(a.Addr))
+		m.handleError(a, m.Network.Probe(a.Addr, !m.view.Self.CannotServe))
 		return
 	}
 	if m.hold(a); a.held {
@@ -249,6 +323,8 @@ func (m *Manager) tryAcquire(a *addressState, position int) {
 		m.announce(a)
 	}
 }
+
+const reasonCannotServe = "this host reaches no member or no client, and another one does"
 
 // defend keeps announcing a held address, or releases it if another host should have it.
 func (m *Manager) defend(a *addressState, lowerConflict bool) {
@@ -259,9 +335,16 @@ func (m *Manager) defend(a *addressState, lowerConflict bool) {
 	case lowerConflict && m.round-a.firstConflictRound > 2*roundsPerSecond:
 		m.drop(a, a.conflictMAC+" also holds the address")
 	// Do not keep releasing the address to a host that does not take it.
-	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > 60*roundsPerSecond):
-		m.drop(a, "this agent is not ready and another one is")
+	case m.view.hasReadierPeer(a.Addr) && (a.offeredRound == 0 || m.round-a.offeredRound > reofferRounds):
+		reason := "this agent is not ready and another one is"
+		if m.view.Self.CannotServe {
+			reason = reasonCannotServe
+		}
+		m.drop(a, reason)
 		a.offeredRound = m.round
+	case m.shouldYield(a):
+		m.drop(a, reasonCannotServe)
+		a.yieldedRound = m.round
 	case m.view.peerHolds(a.Addr):
 		a.announcesLeft = announceBurst // sent once the peer has released it
 	case a.announcesLeft > 0 || m.round%announceRounds == 0:

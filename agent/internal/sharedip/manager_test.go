@@ -23,6 +23,9 @@ type world struct {
 	settings Settings
 	noNotes  bool
 	takes    int
+
+	gatewayReply Reply
+	solicits     map[netip.Addr]int
 }
 
 type host struct {
@@ -36,15 +39,23 @@ type host struct {
 	cable         error
 	until         map[netip.Addr]time.Time
 	other         map[netip.Addr]string
+
+	noMembers bool
+	segment   int  // of the clients' network; only 0 has the real gateway
+	noBeats   bool // its private network is down
+	released  bool // it has no link monitor, and always claims that it can serve
+	requested map[netip.Addr]bool
+	replies   map[netip.Addr]Reply
 }
 
 func newWorld(t *testing.T, addresses int) *world {
-	w := &world{t: t, settings: Settings{Spread: 30 * time.Second}}
+	w := &world{t: t, settings: Settings{Spread: 30 * time.Second}, gatewayReply: PingReply, solicits: map[netip.Addr]int{}}
 	for i := range addresses {
 		w.settings.Shared = append(w.settings.Shared, netip.AddrFrom4([4]byte{10, 58, 4, byte(100 + i)}))
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		h := &host{world: w, name: name, until: map[netip.Addr]time.Time{}, other: map[netip.Addr]string{}}
+		h.requested, h.replies = map[netip.Addr]bool{}, map[netip.Addr]Reply{}
 		h.keeper = Manager{LoadSettings: func() (Settings, error) { return w.settings, nil }, SendReport: h.agent, Network: h, Log: slog.New(slog.DiscardHandler)}
 		w.hosts = append(w.hosts, h)
 	}
@@ -66,9 +77,13 @@ func (h *host) agent(_ context.Context, r Report) (ClusterView, error) {
 	if h.alone {
 		return ClusterView{}, errors.New("no agent")
 	}
-	news, note := h.board.Update(r, node.ID{h.name[0]}, h.will, len(h.near()), time.Now())
+	if h.released {
+		r = Report{Able: r.Able, Holds: r.Holds}
+	}
+	state := AgentState{node.ID{h.name[0]}, h.will, h.noMembers && !h.released, len(h.near())}
+	news, note := h.board.Update(r, state, time.Now())
 	for _, o := range h.near() {
-		if note != nil && !h.noNotes {
+		if note != nil && !h.noNotes && !h.noBeats && !o.noBeats {
 			if err := o.board.Receive(news.Self.ID, note, time.Now()); err != nil {
 				h.t.Fatal(err)
 			}
@@ -90,17 +105,17 @@ func (h *host) Hold(a netip.Addr) error {
 	return nil
 }
 
-func (h *host) Probe(a netip.Addr) error {
-	for _, o := range h.near() {
+func (h *host) Probe(a netip.Addr, canServe bool) error {
+	for _, o := range h.onLink() {
 		if o.has(a) {
-			h.other[a] = o.name
+			h.other[a], o.requested[a] = o.name, o.requested[a] || canServe
 		}
 	}
 	return nil
 }
 
 func (h *host) Announce(a netip.Addr) error {
-	for _, o := range h.near() {
+	for _, o := range h.onLink() {
 		o.other[a] = h.name
 	}
 	return nil
@@ -239,11 +254,13 @@ func TestEachAddressHasOneHolderAfterAnyFault(t *testing.T) {
 			w, r := newWorld(t, 4), rand.New(rand.NewPCG(seed, 0))
 			for range 10 {
 				h := w.hosts[r.IntN(3)]
+				h.noMembers, h.noBeats, h.segment = r.IntN(3) == 0, r.IntN(4) == 0, r.IntN(4)/3
 				h.side, h.will, h.frozen, h.alone, w.noNotes = r.IntN(2), Readiness(r.IntN(3)), r.IntN(4) == 0, r.IntN(4) == 0, r.IntN(4) == 0
 				w.pass(time.Duration(r.IntN(40)) * RoundInterval)
 			}
 			for _, h := range w.hosts {
 				h.side, h.will, h.frozen, h.alone, w.noNotes = 0, Ready, false, false, false
+				h.noMembers, h.noBeats, h.segment = false, false, 0
 			}
 			w.pass(3 * time.Second)
 			for _, holders := range w.holders() {
@@ -263,6 +280,11 @@ func FuzzClaim(f *testing.F) {
 		f.Errorf("the format has changed: %s", got)
 	}
 	f.Add(note)
+	extended := Claim{Able: both, CannotServe: true, LinkReport: LinkReport{true, both[:1], both}}
+	if got, err := parseNote(node.ID{}, extended.marshal()); err != nil || !reflect.DeepEqual(got, extended) {
+		f.Errorf("%+v comes back as %+v, %v", extended, got, err)
+	}
+	f.Add(extended.marshal())
 	f.Add(note[:20])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := parseNote(node.ID{1}, b)

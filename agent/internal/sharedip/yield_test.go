@@ -1,0 +1,207 @@
+package sharedip
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var gateway = netip.MustParseAddr("10.58.4.254")
+
+func (h *host) ownAddr() netip.Addr { return netip.AddrFrom4([4]byte{10, 58, 4, h.name[0] - 'a' + 1}) }
+
+func (h *host) onLink() []*host {
+	return slices.DeleteFunc(h.near(), func(o *host) bool { return o.segment != h.segment })
+}
+
+func (h *host) Requested(a netip.Addr) bool {
+	defer delete(h.requested, a)
+	return h.requested[a] && !h.released
+}
+
+func (h *host) Links(of, _ []netip.Addr) []Link {
+	if len(of) == 0 {
+		return nil
+	}
+	return []Link{{
+		Name: "eth0", Prefixes: []netip.Prefix{netip.PrefixFrom(h.ownAddr(), 24)},
+		Witnesses: []netip.Addr{gateway},
+	}}
+}
+
+// behindProxy is a segment in which a virtual switch replies to ARP requests for the gateway.
+const behindProxy = 2
+
+func (h *host) Solicit(_ string, _, to netip.Addr, _ bool) error {
+	h.solicits[to]++
+	if to == gateway && h.side == 0 {
+		h.replies[to] = map[int]Reply{0: h.gatewayReply, behindProxy: NeighborReply}[h.segment]
+	}
+	for _, o := range h.onLink() {
+		if o.ownAddr() == to {
+			h.replies[to] = NeighborReply
+		}
+	}
+	return nil
+}
+
+func (h *host) Replied(_ string, a netip.Addr) Reply {
+	defer delete(h.replies, a)
+	return h.replies[a]
+}
+
+// In every scenario, a holds the address and b is its standby. The agent needs up to one second to
+// notice that it reaches no member, which leaves two for the move.
+func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
+	// failFarm and repairFarm let the hosts notice in the least favorable order.
+	failFarm := func(w *world, a, b *host) {
+		a.noMembers = true
+		w.after(0.5, "a")
+		b.noMembers = true
+		w.after(65, "a")
+	}
+	repairFarm := func(w *world, a, b *host) {
+		b.noMembers = false
+		w.after(2, "a")
+		a.noMembers = false
+		w.after(10, "a")
+	}
+	for name, tt := range map[string]struct {
+		moves    int
+		scenario func(w *world, a, b *host)
+	}{
+		"no members": {1, func(w *world, a, b *host) {
+			a.noMembers = true
+			w.after(1.6, "b")
+			b.finds("a standby reaches no member")
+			a.noMembers = false
+			w.after(10, "b")
+			b.finds("")
+		}},
+		"no members and no beats": {2, func(w *world, a, b *host) {
+			a.noBeats = true
+			w.after(1, "a")
+			a.noMembers = true
+			w.after(1.8, "b")
+			w.after(65, "b")
+			a.noMembers = false
+			w.after(10, "b")
+			b.noMembers = true
+			w.after(4, "a")
+		}},
+		"a draining host is better": {1, func(w *world, a, b *host) {
+			a.noMembers, b.will = true, Standby
+			w.after(1.6, "b")
+			w.after(65, "b")
+		}},
+		"a draining holder keeps it from a worse host": {0, func(w *world, a, b *host) {
+			b.noMembers = true
+			w.after(0.3, "a")
+			a.will = Standby
+			w.after(10, "a")
+		}},
+		"a host that cannot serve is better than none": {1, func(w *world, a, b *host) {
+			failFarm(w, a, b)
+			a.alone = true
+			w.after(2.5, "b")
+		}},
+		"the farm fails and recovers": {0, func(w *world, a, b *host) {
+			failFarm(w, a, b)
+			repairFarm(w, a, b)
+		}},
+		"the private switch fails and recovers": {0, func(w *world, a, b *host) {
+			w.noNotes = true
+			w.after(0.5, "a")
+			failFarm(w, a, b)
+			repairFarm(w, a, b)
+		}},
+		"short faults": {0, func(w *world, a, _ *host) {
+			for range 20 {
+				a.noMembers = !a.noMembers
+				w.after(0.8, "a")
+			}
+		}},
+		"a single balancer": {0, func(w *world, a, b *host) {
+			b.alone = true
+			w.after(2, "a")
+			a.noMembers, a.segment, b.frozen = true, 1, true
+			clear(w.solicits)
+			if w.after(65, "a"); len(w.solicits) > 0 {
+				w.t.Errorf("it sent requests: %v", w.solicits)
+			}
+		}},
+		"the holder is cut off": {1, func(w *world, a, _ *host) {
+			a.segment = 1
+			w.after(2.6, "b")
+			a.finds("this host is cut off")
+			w.gatewayReply = NoReply
+			w.after(65, "b")
+			a.segment = 0
+			w.after(10, "b")
+			a.finds("")
+		}},
+		"the holder is cut off behind an ARP proxy": {1, func(w *world, a, _ *host) {
+			a.segment = behindProxy
+			w.after(2.6, "b")
+		}},
+		"the gateway stops responding to pings": {0, func(w *world, _, b *host) {
+			w.gatewayReply, b.segment = NeighborReply, 1
+			w.after(10, "a")
+		}},
+		"the standby is cut off": {0, func(w *world, a, b *host) {
+			b.segment = 1
+			w.after(10, "a")
+			a.noMembers = true
+			w.after(10, "a")
+		}},
+		"the gateway ignores requests": {0, func(w *world, a, b *host) {
+			w.gatewayReply = NoReply
+			clear(w.solicits)
+			if w.after(10, "a"); w.solicits[gateway] > 0 {
+				w.t.Errorf("the gateway got %d requests while all was well", w.solicits[gateway])
+			}
+			for _, h := range []*host{a, b, a, b} {
+				h.segment = 1
+				w.after(5.1, "a")
+				h.segment = 0
+				w.after(5, "a")
+			}
+		}},
+		"a released standby and a dead farm": {1, func(w *world, a, b *host) {
+			b.released, a.noMembers, b.noMembers = true, true, true
+			w.after(1.6, "b")
+			w.after(65, "b")
+		}},
+		"a released standby and a silent gateway": {0, func(w *world, _, b *host) {
+			b.released, w.gatewayReply = true, NoReply
+			w.after(65, "a")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for phase := range 3 {
+				synctest.Test(t, func(t *testing.T) {
+					w := newWorld(t, 1)
+					w.hosts = w.hosts[:2]
+					w.pass(3*time.Second + time.Duration(phase)*RoundInterval)
+					if tt.scenario(w, w.hosts[0], w.hosts[1]); w.takes != tt.moves {
+						t.Errorf("the address was taken %d times, want %d", w.takes, tt.moves)
+					}
+				})
+			}
+		})
+	}
+}
+
+func TestRebalancingSkipsAHostThatCannotServe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2)
+		w.hosts = w.hosts[:2]
+		w.hosts[0].noMembers = true
+		w.after(3, "b b")
+		w.after(65, "b b")
+		w.hosts[0].noMembers = false
+		w.after(32, "a b")
+	})
+}

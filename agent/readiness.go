@@ -1,0 +1,196 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/probes"
+	"backhand/agent/internal/upgrade"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const (
+	// maxReadinessWait is when a new agent that cannot serve reports that it is ready anyway, so
+	// that restarts during an outage do not take error pages and redirects offline for good. It
+	// exceeds the time that older agents need to find a newcomer in DNS.
+	maxReadinessWait = 45 * time.Second
+	// readinessProbeWait is how long a readiness request waits for probes. Its clients commonly
+	// time out after a second.
+	readinessProbeWait = 500 * time.Millisecond
+)
+
+// findingNoRoutes reports an agent that accepts clients but responds to all of them with 404.
+const findingNoRoutes = "no_routes"
+
+// readiness is the component that decides whether the agent can serve: whether it reaches a member
+// of at least one of its farms. Shared addresses follow that at all times. The readiness endpoint
+// waits only for the first time, because all fronts would fail it together when a farm goes down.
+type readiness struct {
+	component.Base
+	agent    *Agent
+	reach    *probes.Reach
+	hasBegun atomic.Bool // the agent has been ready
+}
+
+func (a *Agent) newReadiness() *readiness {
+	r := &readiness{agent: a}
+	r.reach = probes.NewReach(func() ([]*node.Member, bool) {
+		return membersToReach(a.config.Load(), a.snapshot.Load())
+	}, a.probeMember)
+	return r
+}
+
+func (r *readiness) Run(ctx context.Context) { r.reach.Run(ctx) }
+
+// canServe reports whether the agent can serve. Probes are sent only while it keeps being called.
+func (r *readiness) canServe() bool {
+	can := r.reach.Poll()
+	if can {
+		r.hasBegun.Store(true)
+	}
+	return can
+}
+
+var errNotReady = errors.New("starting: no member has been reached yet")
+
+// checkReady returns an error until the agent can first serve.
+func (r *readiness) checkReady(ctx context.Context) error {
+	a := r.agent
+	if time.Since(a.started) > maxReadinessWait || hasFallback(a.config.Load(), a.snapshot.Load()) {
+		r.hasBegun.Store(true)
+	}
+	ctx, cancel := context.WithTimeout(ctx, readinessProbeWait)
+	defer cancel()
+	for !r.hasBegun.Load() && !r.canServe() {
+		if !component.Sleep(ctx, discoveryPollInterval) {
+			return errNotReady
+		}
+	}
+	return nil
+}
+
+// hasFallback reports whether a route's farm has a fallback, such as a maintenance page, for the
+// time in which none of its members is available.
+func hasFallback(cfg *config.Config, s *node.Snapshot) bool {
+	for r := range farmRoutes(cfg) {
+		if f := s.Farm(r.Farm); f != nil && !f.Forwards.Down.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+// membersToReach returns the members of which the agent must reach one: those of the routes' farms
+// or, without any, of the farms that it serves. certain means that it needs none, because a local
+// origin is up or because it has no farm that operators have left in service.
+//
+// The health checks of physicals are ignored. Their timing differs between fronts, so a shared
+// address would move whenever a whole farm fails or recovers.
+func membersToReach(cfg *config.Config, s *node.Snapshot) (all []*node.Member, certain bool) {
+	farms := map[string]bool{}
+	for r := range farmRoutes(cfg) {
+		farms[r.Farm] = true
+	}
+	routed := len(farms) > 0
+	if !routed {
+		for _, o := range cfg.Serve {
+			farms[o.Farm] = true
+		}
+	}
+	certain = !lacksRoutes(cfg)
+	for name := range farms {
+		f := s.Farm(name)
+		if f != nil && isOutOfService(f) {
+			continue
+		}
+		if certain = false; f == nil {
+			continue
+		}
+		if f.Self != nil && f.Self.Service.Ready {
+			return nil, true
+		}
+		for _, m := range f.Members {
+			if routed && !isDeliberatelyOut(f, m) && (m.Node == nil || m.Unfit() == "") {
+				all = append(all, m)
+			}
+		}
+	}
+	return all, certain
+}
+
+// isOutOfService reports whether operators have turned off or drained f or all of its members.
+func isOutOfService(f *node.Farm) bool {
+	inService := func(m *node.Member) bool {
+		return !isDeliberatelyOut(f, m) || m.Node != nil && m.Node.State == node.Leaving
+	}
+	return f.Standing.Off ||
+		len(f.Members) > 0 && f.Others.Members == 0 && !slices.ContainsFunc(f.Members, inService)
+}
+
+// probeMember sends a probe request to an agent, or connects to another server as its health check
+// would.
+func (a *Agent) probeMember(ctx context.Context, m *node.Member) error {
+	if m.Node != nil {
+		return a.handler.Probe(ctx, m)
+	}
+	var reach config.Reach
+	for _, f := range a.config.Load().Farm {
+		if f.Name == m.Farm {
+			reach = f.Reach
+		}
+	}
+	network, addr := "tcp", m.HostPort()
+	if file, isSocket := node.SocketPath(addr); isSocket {
+		network, addr = "unix", file
+	}
+	conn, err := healthCheckDialer(reach, m.URL, a.dnsCache)(ctx, network, addr)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err
+}
+
+// lacksRoutes reports whether cfg accepts clients but has nowhere to send them. An agent with the
+// Athena API may have a listener just for its status page.
+func lacksRoutes(cfg *config.Config) bool {
+	return len(cfg.Route) == 0 && len(cfg.Serve) == 0 && !cfg.Athena.On() &&
+		slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return !l.NoClients && !l.ToHTTPS })
+}
+
+func (r *readiness) AddStatus(info *status.Info, _ time.Time) {
+	if a := r.agent; !a.opt.Announce && lacksRoutes(a.config.Load()) {
+		info.Findings = append(info.Findings, newFinding(findingNoRoutes,
+			"this agent accepts clients but has no [[route]] or [[serve]], so every request gets 404",
+			"add a [[route]], or set clients = false in [[listen]] if it is only for the status page"))
+	}
+}
+
+// readinessHandover is the state for the new process. Its field names are part of the protocol.
+// Older agents send none, and were always ready.
+type readinessHandover struct{ Starting, CannotServe bool }
+
+func (r *readiness) HandOver(e *upgrade.Handover) (resume func()) {
+	starting := !r.hasBegun.Load() && time.Since(r.agent.started) <= maxReadinessWait
+	e.Put("readiness", readinessHandover{starting, !r.reach.Recent()})
+	return nil
+}
+
+// Prepare continues with the old process's result in an upgrade, until there is a new one.
+func (r *readiness) Prepare(old, _ *config.Config) (c component.Change, _ error) {
+	if e := r.agent.handover; old == nil && e != nil {
+		c.Commit = func(*component.Group) {
+			var saved readinessHandover
+			e.Get("readiness", &saved)
+			if r.hasBegun.Store(!saved.Starting); !saved.CannotServe {
+				r.reach.Assume()
+			}
+		}
+	}
+	return c, nil
+}

@@ -1,0 +1,174 @@
+package agent
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/status"
+)
+
+const routeToWeb = "[[route]]\npath = '/'\nfarm = 'web'\n"
+
+func farmOfOne(name, url string) string {
+	return fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = '%[1]s1', url = %q }]\n", name, url)
+}
+
+func serveWeb(url string) string { return fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = %q\n", url) }
+
+func (f *fixture) waitForReadiness(want int) {
+	f.t.Helper()
+	f.eventually(func() error {
+		if code, body := f.get("/backhand/ready"); code != want {
+			return fmt.Errorf("readiness: %d %s, want %d", code, body, want)
+		}
+		return nil
+	})
+}
+
+func TestReadinessOfANewAgent(t *testing.T) {
+	t.Parallel()
+	up, down := origin(t, "up").URL, "http://"+freePort(t)
+	for name, tt := range map[string]struct {
+		text            string
+		ready, noRoutes bool
+	}{
+		"no member is known":   {text: routeToWeb},
+		"the member is down":   {text: routeToWeb + farmOfOne("web", down)},
+		"the origin is down":   {text: serveWeb(down)},
+		"no routes":            {noRoutes: true},
+		"only the status page": {text: "clients = false\n", ready: true},
+		"only serves":          {text: serveWeb(up), ready: true},
+		"only redirects":       {text: "[[route]]\npath = '/'\nredirect = 'https://example.com/'\n", ready: true},
+		"one of two farms is down": {
+			text:  routeToWeb + farmOfOne("web", down) + "[[route]]\npath = '/api'\nfarm = 'api'\n" + farmOfOne("api", up),
+			ready: true,
+		},
+		"a maintenance page": {
+			text:  routeToWeb + farmOfOne("web", down) + "forward_down = 'sorry'\n" + farmOfOne("sorry", up),
+			ready: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			notified := make(chan string, 8)
+			f := start(t, "{head}\n"+tt.text, Options{Notify: func(s string) error { notified <- s; return nil }})
+			if state := <-notified; state != notifyReady {
+				t.Errorf("the service manager was told %q", state)
+			}
+			f.waitForReadiness(map[bool]int{true: 200, false: 503}[tt.ready])
+			if err := f.Reload(); err != nil {
+				t.Error(err)
+			}
+			found := f.View().Findings
+			if slices.ContainsFunc(found, func(f status.Finding) bool { return f.Kind == findingNoRoutes }) != tt.noRoutes {
+				t.Errorf("findings: %+v", found)
+			}
+		})
+	}
+}
+
+func TestAgentThatNeverServesBecomesReadyInTheEnd(t *testing.T) {
+	t.Parallel()
+	f := prepare(t, "{head}\n"+routeToWeb)
+	if err := f.open(Options{}); err != nil {
+		t.Fatal(err)
+	}
+	f.started = time.Now().Add(-maxReadinessWait)
+	f.run()
+	f.waitForReadiness(200)
+}
+
+func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
+	t.Parallel()
+	f := start(t, "{head}\n"+routeToWeb+serveWeb("http://"+freePort(t)), Options{})
+	if err := f.Drain(); err != nil {
+		t.Fatal(err)
+	}
+	f.eventually(func() error { return f.readiness.checkReady(t.Context()) })
+}
+
+// The member's list of peers has a name that never yields the front's address.
+func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
+	t.Parallel()
+	gossip := func(listen, peer string) string {
+		return fmt.Sprintf("[gossip]\naccept = ['127.0.0.0/8']\ninterval = '100ms'\nlisten = %q\npeers = [%q]\n", listen, peer)
+	}
+	web, memberAddr := origin(t, "web"), freePort(t)
+	member := start(t, "{head}\n"+serveWeb(web.URL)+gossip(memberAddr, "localhost:"+portIn(memberAddr)), Options{})
+	const delay = time.Second
+	front := start(t, "{head}\n"+routeToWeb+gossip(freePort(t), memberAddr)+"[proxy]\nshutdown_delay = '1s'\n", Options{})
+	other := start(t, "{head}\n"+routeToWeb+gossip(freePort(t), memberAddr), Options{})
+	for _, f := range []*fixture{front, other} {
+		f.waitForReadiness(200)
+		if code, body := f.get("/"); code != 200 {
+			t.Fatalf("the first request after readiness: %d %s", code, body)
+		}
+	}
+
+	stopped := time.Now()
+	front.stop()
+	for unready := false; time.Since(stopped) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
+		ready, _, _ := get(front.url + "/backhand/ready")
+		code, body, err := get(front.url + "/")
+		if err != nil && time.Since(stopped) >= delay {
+			break
+		}
+		if unready = unready || ready == 503; code != 200 || unready && ready == 200 {
+			t.Fatalf("%v after the signal: readiness %d, request %d %s %v", time.Since(stopped), ready, code, body, err)
+		}
+		if !unready && front.State().String() == "leaving" {
+			if ready, _, err := get(front.url + "/backhand/ready"); err == nil && ready != 503 {
+				t.Fatalf("readiness during the delay: %d", ready)
+			}
+		}
+	}
+
+	member.stop()
+	other.eventually(func() error {
+		if other.readiness.canServe() {
+			return fmt.Errorf("it can still serve")
+		}
+		return nil
+	})
+	if code, body := other.get("/backhand/ready"); code != 200 {
+		t.Errorf("readiness after the farm has gone: %d %s", code, body)
+	}
+}
+
+func TestDrainCountsProxiedRequestsButNoTunnels(t *testing.T) {
+	t.Parallel()
+	arrived, finish := make(chan bool, 1), make(chan bool)
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Upgrade") != "" {
+			conn, _, _ := http.NewResponseController(w).Hijack()
+			defer conn.Close()
+			fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		}
+		arrived <- true
+		<-finish
+	}))
+	t.Cleanup(web.Close)
+	defer close(finish)
+	f := start(t, "{head}\n"+routeToWeb+farmOfOne("web", web.URL), Options{})
+	for _, headers := range []string{"Connection: Upgrade\r\nUpgrade: websocket\r\n", ""} {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: www\r\n%s\r\n", headers)
+		<-arrived
+	}
+	f.eventually(func() error {
+		if s, err := f.client().Command(t.Context(), Command{}); err != nil || s.Requests != 1 {
+			return fmt.Errorf("%+v, %v; want one request", s, err)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"backhand/agent"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// One host proxies a request to the other. Both are upgraded twice while it is in flight.
+func TestDrainWaitsForOldProcesses(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	text := hopping(t, "100ms") + onLoopback(t)
+	front, member := install(t, "www1", text), install(t, "www2", text)
+	hosts := []*installed{front, member}
+	for _, h := range hosts {
+		h.start("")
+	}
+	front.sees(status.Up, member)
+	member.sees(status.Up, front)
+	response := front.begin("/slow", member)
+	for _, h := range hosts {
+		h.upgrade()
+		second := h.upgrade().OldPID
+		h.until("the idle old process has exited", func() bool { return hasEnded(second) })
+	}
+	for _, h := range hosts {
+		h.until("drain --wait reports the request", func() bool {
+			code, out := h.command("drain", "--wait", "--timeout", "500ms")
+			if code == exitOK {
+				t.Fatalf("%s did not wait: %s", h.name, out)
+			}
+			return strings.Contains(out, "1 in flight")
+		})
+	}
+	front.until("the other host's old process is counted", func() bool {
+		return remoteRequests(front, "www2") == 1
+	})
+	close(member.finish)
+	if got := <-response; got != "www2" {
+		t.Errorf("the response is %q", got)
+	}
+	for _, h := range hosts {
+		h.do("drain", "--wait", "--timeout", "1m")
+	}
+}
+
+func remoteRequests(h *installed, name string) int {
+	s, _ := agent.NewClient(h.state).Command(h.t.Context(), agent.Command{Node: name})
+	return s.Requests
+}
+
+func TestSecondSignalEndsTheShutdownDelay(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := install(t, "www1", "[proxy]\nshutdown_delay = \"1h\"\n")
+	h.start("")
+	h.until("it is ready", func() bool { _, err := bodyOK(onceClient.Get(h.url + "/backhand/ready")); return err == nil })
+	h.origin.Listener.Close()
+	h.upgrade()
+	h.get(h.url + "/backhand/ready") // an upgrade during an outage keeps the agent ready
+	pid := h.pid()
+	h.must(syscall.Kill(pid, syscall.SIGTERM))
+	h.until("readiness fails", func() bool {
+		_, err := bodyOK(onceClient.Get(h.url + "/backhand/ready"))
+		return err != nil && strings.Contains(err.Error(), "503")
+	})
+	h.must(syscall.Kill(pid, syscall.SIGTERM))
+	h.until("it has exited", func() bool { return hasEnded(pid) })
+}
