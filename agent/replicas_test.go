@@ -378,3 +378,39 @@ func TestReplicasSurviveDNSFailureAndUpgrade(t *testing.T) {
 		})
 	}
 }
+
+// A node is one member even if the name of its origin has several addresses.
+func TestNodeAndReplicasInOneFarm(t *testing.T) {
+	agenttest.StartNameServer(t).Set("app.test", "127.0.0.1", "127.0.0.2")
+	_, port := serveReplicas(t, 2, false, func(_ string, w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "static") })
+	_, own := serveReplicas(t, 1, false, func(_ string, w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "node") })
+	f := start(t, fmt.Sprintf(`{head}
+[[serve]]
+farm = "web"
+origin = "http://app.test:%s"
+[[farm]]
+name = "web"
+member = [{ name = "app", url = "http://app.test:%s" }]
+[[route]]
+path = "/"
+farm = "web"
+chain = ["bySession", "byRandom", "addSession"]
+`, own, port), Options{})
+	f.awaitRows("app#1 127.0.0.1 up, app#2 127.0.0.2 up")
+	servers := map[string]string{} // by cookie
+	f.eventually(func() error {
+		for range 10 {
+			server, cookie := f.through("")
+			servers[cookie] = server
+		}
+		if got := slices.Sorted(maps.Values(servers)); !slices.Equal(got, []string{"node", "static", "static"}) {
+			return fmt.Errorf("the sessions are %v", servers)
+		}
+		return nil
+	})
+	for cookie, want := range servers {
+		if server, set := f.through(cookie); server != want || set != "" {
+			t.Errorf("a session on %s went to %s and got the cookie %q", want, server, set)
+		}
+	}
+}
