@@ -17,7 +17,8 @@ func checkCommand() *cli.Command {
 		Description: "Prints every error with its line number and fix, and exits with 2 if there " +
 			"are any. Warnings point out settings that are valid but probably unintended. If an " +
 			"agent is running with this configuration, check also warns about nodes that the " +
-			"configured keys would cut off from it.",
+			"configured keys would cut off from it. As root, it warns about files that the user " +
+			"of backhand.service cannot read.",
 		Flags: []cli.Flag{
 			configFlag(), &cli.BoolFlag{
 				Name:  "announce",
@@ -61,6 +62,7 @@ func runCheck(c *cli.Context) error {
 	if text, err := agent.NewClient(cfg.Node.StateDir).CutOff(c.Context, cfg); err == nil && text != "" {
 		result.Warnings = append(result.Warnings, text)
 	}
+	result.Warnings = append(result.Warnings, serviceAccessWarnings(c.Context, cfg)...)
 	var failure error
 	if c.Bool("strict") && len(result.Warnings) > 0 {
 		result.Valid, failure = false, exitCode(exitUsage)

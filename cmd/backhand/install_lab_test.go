@@ -43,9 +43,10 @@ func TestSetup(t *testing.T) {
 	lab.Lock(t)
 	program := "BRING=" + agenttest.BuildAgent(t)
 	sideBySide(t, map[string]func(*testing.T){
-		"files":  func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
-		"nginx":  func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
-		"Apache": func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
+		"certbot": followCertbotGuide,
+		"files":   func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
+		"nginx":   func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
+		"Apache":  func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
 	})
 }
 

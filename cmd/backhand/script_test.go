@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"log"
 	"os"
 	"strconv"
 	"testing"
@@ -13,6 +14,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if dir := os.Getenv(pebbleDirVariable); dir != "" {
+		log.Fatal(runPebble(dir))
+	}
 	// The race detector would have each command wait a second at its end, in which what it has done grows old.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	testscript.Main(waiting{m}, map[string]func(){

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -35,9 +36,10 @@ func setupCommand() *cli.Command {
 			"asks for the host's role, unless you give --balancer or --origin. It never " +
 			"overwrites an existing configuration or key file.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
-			"of --origin. It applies them only with --move or after you type \"yes\". It first " +
-			"adds the new port, then starts the agent, then hands port 80 to the agent. If a " +
-			"step fails, all changes are rolled back.",
+			"of --origin. HTTPS sites with certificates from certbot move too. It applies the " +
+			"changes only with --move or after you type \"yes\". It first adds the new ports, " +
+			"then starts the agent, then hands ports 80 and 443 to the agent. If a step fails, " +
+			"all changes are rolled back. If it cannot keep HTTPS working, it changes nothing.",
 		Flags: []cli.Flag{
 			configFlag(),
 			&cli.BoolFlag{Name: "balancer", Usage: "make this host a load balancer"},
@@ -80,7 +82,7 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "no-keys", Usage: "set up a cluster without keys"},
 			&cli.BoolFlag{
 				Name:  "move",
-				Usage: "move nginx or Apache off port 80 without asking; implies --start",
+				Usage: "move nginx or Apache off ports 80 and 443 without asking; implies --start",
 			},
 			&cli.BoolFlag{Name: "start", Usage: "enable and start the services"},
 			&cli.BoolFlag{
@@ -95,7 +97,10 @@ func setupCommand() *cli.Command {
 			}
 			s := &setupWizard{c: c, w: c.App.Writer, configPath: file, startServices: c.Bool("start") || c.Bool("move")}
 			// These steps change nothing on the host; only applyChanges and startAndVerify do.
-			for _, step := range []func() error{s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys, s.validateConfig, s.chooseMove} {
+			for _, step := range []func() error{
+				s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys,
+				s.planMove, s.validateConfig, s.checkOrigin, s.compareWithCluster, s.chooseMove,
+			} {
 				if err := step(); err != nil {
 					return err
 				}
@@ -125,8 +130,13 @@ type setupWizard struct {
 	portOwner     string // the program that uses the agent's port, if any
 	hasWebServer  bool   // a web server seems to be running
 	config        setup.HostConfig
+	parsed        *config.Config
 	newKeyFile    string               // contents of the key file to create, if any
-	approvedMove  *setup.WebServerMove // nil unless the user agreed to the move
+	generatedKey  bool                 // the key is new, so this is the first host
+	hasPeers      bool                 // other hosts of the cluster are running
+	move          *setup.WebServerMove // nil if no move is needed or possible
+	moveErr       error                // why the web server must be moved by hand
+	moveApproved  bool
 	startServices bool
 }
 
@@ -149,7 +159,7 @@ func (s *setupWizard) chooseKeys() (err error) {
 	case from == "" && readErr == nil:
 		return nil
 	case from == "":
-		text = []byte(keyFileHeader + wire.NewKey(1).Line() + "\n")
+		text, s.generatedKey = []byte(keyFileHeader+wire.NewKey(1).Line()+"\n"), true
 	case from == "-":
 		text, err = io.ReadAll(io.LimitReader(s.c.App.Reader, wire.MaxKeyFile+1))
 	default:
@@ -180,7 +190,10 @@ func (s *setupWizard) validateConfig() error {
 	if s.newKeyFile != "" {
 		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte(s.newKeyFile), 0o640, nil }
 	}
-	_, err = config.Parse(s.configPath, []byte(s.config.TOML()), env, candidacy.Builtin(), config.ForRun())
+	if s.move != nil { // the configuration names no other files
+		env.ReadFile = func(file string) ([]byte, error) { return []byte(s.move.Certificates[file]), nil }
+	}
+	s.parsed, err = config.Parse(s.configPath, []byte(s.config.TOML()), env, candidacy.Builtin(), config.ForRun())
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
 		for _, m := range *list {
@@ -191,46 +204,96 @@ func (s *setupWizard) validateConfig() error {
 	return err
 }
 
+// planMove works out how to free the agent's port, and adds the web server's HTTPS sites to the
+// configuration. Without a plan for them, any configuration would take those sites down.
+func (s *setupWizard) planMove() error {
+	if s.portOwner == "" {
+		if err := setup.CheckPort80Unneeded(); err != nil && s.config.Address.Port() == 80 {
+			return httpsRefusal(err)
+		}
+		return nil
+	}
+	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.config.Origin, "http://"), "/"))
+	var move *setup.WebServerMove
+	if s.config.NoClients {
+		s.moveErr = errors.New("with --no-clients, moving it would make the site unavailable on this host")
+	} else if to.Addr() != setup.Loopback || s.config.Address.Port() != 80 {
+		s.moveErr = errors.New("setup can only move it from port 80 to an --origin such as " + defaultOriginURL)
+	} else {
+		move, s.moveErr = setup.PlanMove(s.c.Context, s.portOwner, to.Port(), filepath.Dir(s.configPath))
+	}
+	if s.moveErr != nil {
+		if setup.UsesHTTPSPort(s.portOwner) {
+			return httpsRefusal(fmt.Errorf("%s serves HTTPS and cannot be moved: %w", s.portOwner, s.moveErr))
+		}
+		return nil
+	}
+	if s.move = move; len(move.Certificates) > 0 {
+		s.config.HTTPSOrigin = "https://" + move.NewEndpoint().HTTPS
+		s.config.Certificates = slices.Sorted(maps.Keys(move.Certificates))
+		s.config.Balancer = true // only a route can pass on another host's ACME challenges
+	}
+	return nil
+}
+
+// checkOrigin refuses a running origin that only redirects to HTTPS.
+func (s *setupWizard) checkOrigin() error {
+	if len(s.parsed.Serve) == 0 || s.move != nil {
+		return nil
+	}
+	if err := setup.CheckOrigin(s.c.Context, s.parsed.Serve[0].Origin); err != nil {
+		return httpsRefusal(err)
+	}
+	return nil
+}
+
 // chooseMove shows how to free the agent's port, and decides whether to move and start now.
 func (s *setupWizard) chooseMove() (err error) {
-	if s.portOwner == "" {
+	switch {
+	case s.portOwner == "":
 		if !s.startServices && s.configPath == defaultConfigPath {
 			s.startServices, err = s.confirm("Start the agent now and at every boot?", "yes")
 		}
 		return err
-	}
-	var move *setup.WebServerMove
-	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(s.config.Origin, "http://"), "/"))
-	if s.config.NoClients {
-		err = errors.New("with --no-clients, moving it would make the site unavailable on this host")
-	} else if to.Addr() != setup.Loopback || s.config.Address.Port() != 80 {
-		err = errors.New("setup can only move it from port 80 to an --origin such as " + defaultOriginURL)
-	} else {
-		move, err = setup.PlanMove(s.c.Context, s.portOwner, to.Port())
-	}
-	agreed := false
-	if err != nil {
+	case s.move == nil:
 		fmt.Fprintf(s.w, "\nMove %s off port %d manually: %v.\n"+
 			"Make it listen on loopback and read the client address from X-Forwarded-For (see "+
-			"web-servers.md in the manual).\n", s.portOwner, s.config.Address.Port(), err)
-	} else {
-		fmt.Fprintf(s.w, "\nThese changes move %s to %v (--move applies them). It keeps its "+
-			"other ports, such as 443:\n", s.portOwner, to)
-		move.WriteDiff(s.w)
-		if agreed = s.c.Bool("move"); !agreed && s.configPath == defaultConfigPath {
+			"web-servers.md in the manual).\n", s.portOwner, s.config.Address.Port(), s.moveErr)
+	default:
+		s.describeMove()
+		if s.moveApproved = s.c.Bool("move"); !s.moveApproved && s.configPath == defaultConfigPath {
 			answer, err := s.prompt(`Apply the changes and start the agent? Type "yes".`, "no")
-			if agreed = answer == "yes"; err != nil {
+			if s.moveApproved = answer == "yes"; err != nil {
 				return err
 			}
 		}
 	}
-	if agreed {
-		s.approvedMove, s.startServices = move, true
-	} else if s.startServices {
+	switch {
+	case s.moveApproved:
+		s.startServices = true
+	case s.config.HTTPSOrigin != "" && !s.c.Bool("dry-run"):
+		return errors.New("setup: nothing was changed, because the HTTPS sites need the changes " +
+			"above: add --move to apply them")
+	case s.startServices:
 		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
 			"choose another with --port", s.portOwner)
 	}
 	return nil
+}
+
+func (s *setupWizard) describeMove() {
+	to := s.move.NewEndpoint()
+	addresses := to.HTTP
+	if to.HTTPS != "" {
+		addresses += " and " + to.HTTPS
+	}
+	fmt.Fprintf(s.w, "\nThese changes move %s to %s (--move applies them):\n", s.portOwner, addresses)
+	s.move.WriteDiff(s.w)
+	if to.HTTPS != "" {
+		fmt.Fprintf(s.w, "\nThis host will balance HTTP and HTTPS for %s.\nRequests between the "+
+			"hosts are not encrypted: use a private network, or see tls.md in the manual.\n",
+			strings.Join(s.move.HTTPSNames, ", "))
+	}
 }
 
 // applyChanges writes the files and moves the web server. On failure it removes the new files, so
@@ -255,12 +318,12 @@ func (s *setupWizard) applyChanges() (err error) {
 	}
 	created = append(created, s.configPath)
 	fmt.Fprintf(s.w, "\nWrote %s.\n", strings.Join(created, " and "))
-	if s.approvedMove == nil {
+	if !s.moveApproved {
 		return nil
 	}
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // finish even if the terminal disconnects
 	return runInterruptible(s.c.Context, func(ctx context.Context) error {
-		if err := s.approvedMove.Run(ctx, s.w, s.configPath, s.config.TOML()); err != nil {
+		if err := s.move.Run(ctx, s.w, s.configPath, s.config); err != nil {
 			// Print the error here, because runInterruptible drops it after a signal.
 			fmt.Fprintln(s.c.App.ErrWriter, "backhand: setup:", err)
 			return exitCode(exitError)
@@ -284,15 +347,12 @@ func (s *setupWizard) startAndVerify() error {
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
-	for _, words := range [][]string{{"backhand", "check"}, {"backhand", "doctor", "--for", "3s"}} {
-		fmt.Fprintf(s.w, "\n$ %s\n", strings.Join(words, " "))
-		switch code := run(s.c.Context, append(words, "--config", s.configPath), s.w, s.w); {
-		case code == exitError && words[1] == "doctor":
-			fmt.Fprintln(s.w, "If this is the first host, it has no peers yet. Run 'backhand "+
-				"doctor' again when the other hosts are up.")
-		case code != exitOK:
-			return exitCode(code)
-		}
+	fmt.Fprintln(s.w, "\n$ backhand check")
+	if code := run(s.c.Context, []string{"backhand", "check", "--config", s.configPath}, s.w, s.w); code != exitOK {
+		return exitCode(code)
+	}
+	if err := s.runDoctorChecks(); err != nil {
+		return err
 	}
 	if !s.startServices {
 		when, how := "", "systemctl "+strings.Join(enable, " ")
@@ -328,12 +388,15 @@ func (s *setupWizard) printOtherHostCommands() {
 	if s.config.KeyFile != "" {
 		keys = "--keys - < " + shellQuote(s.config.KeyFile)
 	}
-	fmt.Fprintf(s.w, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
-		"otherwise --no-clients):\n"+
-		"%s%s --start %s\n",
-		line, flag("origin", cmp.Or(s.config.Origin, defaultOriginURL)), keys)
-	fmt.Fprintf(s.w, "For each other load balancer:\n"+
-		"%s --balancer%s --start %s\n", line, flag("shared", s.config.Shared...), keys)
+	origin, shared := flag("origin", cmp.Or(s.config.Origin, defaultOriginURL)), flag("shared", s.config.Shared...)
+	if s.config.HTTPSOrigin != "" {
+		fmt.Fprintf(s.w, "\nFor each other web server, which must have the same sites and its own "+
+			"certificates:\n%s%s --balancer%s --move %s\n", line, origin, shared, keys)
+	} else {
+		fmt.Fprintf(s.w, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
+			"otherwise --no-clients):\n%s%s --start %s\n", line, origin, keys)
+		fmt.Fprintf(s.w, "For each other load balancer:\n%s --balancer%s --start %s\n", line, shared, keys)
+	}
 	fmt.Fprintf(s.w, "Then run 'backhand status', or open the status page at "+
 		"http://%v/backhand/\n", s.config.Address)
 }

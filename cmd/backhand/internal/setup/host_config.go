@@ -24,7 +24,18 @@ type HostConfig struct {
 	Balancer      bool
 	NoClients     bool // only other agents may send requests
 	Shared        []string
+
+	HTTPSOrigin  string   // empty if the host has no HTTPS sites
+	Certificates []string // files with a certificate and its key
+
+	// Trial is set while the web server still has the public ports. The agent then listens on these
+	// addresses, and stays out of the cluster so that only this host's web server is tested.
+	Trial *Endpoint
 }
+
+// HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
+// server's own virtual hosts, redirects and TLS variables keep working.
+func (w HostConfig) HTTPSFarm() string { return w.Farm + "-https" }
 
 var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
@@ -32,10 +43,15 @@ cluster = {{toml .Cluster}}
 
 [node]
 # The address at which other agents reach this one.
-address = {{toml .Address}}
-
+address = {{with .Trial}}{{toml .HTTP}}{{else}}{{toml .Address}}{{end}}
+{{if .KeyFile -}}
+# The commands that this host accepts from other hosts with the cluster's keys.
+obey = ["drain", "undrain"]
+{{end}}
 [gossip]
-{{if .Peers -}}
+{{if .Trial -}}
+# No beats (heartbeats) until the web server has moved.
+{{- else if .Peers -}}
 # Send beats (heartbeats) by unicast to these peers. List all hosts of the cluster.
 peers = {{toml .Peers}}
 {{- else -}}
@@ -49,7 +65,7 @@ accept = {{toml .Accept}}
 keys = {{toml .}}
 {{end}}
 [[listen]]
-address = ":{{.Address.Port}}"
+address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
 {{if .NoClients -}}
 # Clients must use the load balancers, where the access rules apply.
 clients = false
@@ -57,10 +73,25 @@ clients = false
 # Clients that connect here bypass the access rules of the load balancers. To reject them:
 # clients = false
 {{end -}}
+{{with .Certificates}}
+[[listen]]
+address = {{with $.Trial}}{{toml .HTTPS}}{{else}}":443"{{end}}
+# /etc/letsencrypt/renewal-hooks/deploy/backhand updates these files after each renewal.
+certificates = [
+{{- range .}}
+  { cert = {{toml .}} },
+{{- end}}
+]
+{{end -}}
 {{with .Origin}}
 # The web server on this host.
 [[serve]]
 farm = {{toml $.Farm}}
+origin = {{toml .}}
+{{end}}{{with .HTTPSOrigin}}
+# Its HTTPS sites.
+[[serve]]
+farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
 {{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
@@ -68,10 +99,17 @@ origin = {{toml .}}
 path = "/"
 farm = {{toml .Farm}}
 chain = ["auto"]
-{{end}}{{with .Shared}}
+{{end}}{{if .HTTPSOrigin}}
+[[route]]
+name = "https"
+path = "/"
+when = 'scheme == "https"'
+farm = {{toml .HTTPSFarm}}
+chain = ["auto"]
+{{end}}{{if and .Shared (not .Trial)}}
 # Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
-shared = {{toml .}}
+shared = {{toml .Shared}}
 {{end}}
 [status]
 # The addresses that may view the status page at /backhand/.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
@@ -15,96 +16,25 @@ import (
 	"time"
 
 	"github.com/google/renameio/v2"
-	"github.com/rogpeppe/go-internal/diff"
 )
-
-// Loopback is the address to which a web server is moved.
-var Loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-
-// WebServerMove moves a web server from port 80 to a loopback port and gives port 80 to the agent.
-type WebServerMove struct {
-	serverName string
-	newAddr    netip.AddrPort
-	server     webServer
-	edits      []fileEdit
-}
-
-// The stages that the web server's configuration goes through, in order.
-const (
-	stageOriginal = iota
-	stageBothPorts
-	stageMoved
-)
-
-type fileEdit struct {
-	file           string
-	contentByStage [3]string
-}
-
-// PlanMove reads the configuration of program and plans its move to port. It changes nothing.
-func PlanMove(ctx context.Context, program string, port uint16) (*WebServerMove, error) {
-	server, known := webServers[program]
-	if !known {
-		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
-	}
-	m := &WebServerMove{serverName: program, newAddr: netip.AddrPortFrom(Loopback, port), server: server}
-	if other := PortOwner(m.newAddr); other != "" {
-		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
-	}
-	listed, err := runCommand(ctx, server.listFilesCommand...)
-	if err != nil {
-		return nil, err
-	}
-	for _, found := range server.filePattern.FindAllStringSubmatch(listed, -1) {
-		if err := m.planFileEdit(found[1]); err != nil {
-			return nil, fmt.Errorf("%s: %w", found[1], err)
-		}
-	}
-	if len(m.edits) == 0 {
-		return nil, errors.New("none of its configuration files mentions port 80")
-	}
-	return m, nil
-}
-
-func (m *WebServerMove) planFileEdit(name string) error {
-	file, err := filepath.EvalSymlinks(name) // preserve the symlinks in sites-enabled
-	if err != nil || slices.ContainsFunc(m.edits, func(e fileEdit) bool { return e.file == file }) {
-		return err
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	e := fileEdit{file, [3]string{stageOriginal: string(text)}}
-	for _, stage := range []int{stageBothPorts, stageMoved} {
-		if e.contentByStage[stage], err = m.server.rewrite(e.contentByStage[stageOriginal], m.newAddr.Port(), stage == stageBothPorts); err != nil {
-			return err
-		}
-	}
-	if e.contentByStage[stageMoved] != e.contentByStage[stageOriginal] {
-		m.edits = append(m.edits, e)
-	}
-	return nil
-}
-
-func (m *WebServerMove) WriteDiff(w io.Writer) {
-	for _, e := range m.edits {
-		fmt.Fprintf(w, "%s", diff.Diff(e.file, []byte(e.contentByStage[stageOriginal]), e.file, []byte(e.contentByStage[stageMoved])))
-	}
-}
 
 // Run moves the web server and starts the agent's service. file is the agent's new configuration
-// file and text its contents. On failure or cancellation, Run stops the agent and rolls back.
-func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file, text string) error {
+// file, written from config. On failure or cancellation, Run stops the agent and rolls back.
+func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file string, config HostConfig) error {
 	if Systemctl(ctx, "is-active", "--quiet", "backhand.service") == nil {
 		return errors.New("backhand.service is already running: stop it first; nothing was moved")
 	}
+	unlock, err := m.certbot.lock()
+	if err != nil {
+		return fmt.Errorf("%w; nothing was moved", err)
+	}
+	defer unlock()
 	backupDir, err := m.backUpFiles(filepath.Dir(file))
 	if err != nil {
 		return fmt.Errorf("back up the configuration of %s: %w; nothing was moved", m.serverName, err)
 	}
 	fmt.Fprintf(w, "Backed up the configuration of %s to %s.\n", m.serverName, backupDir)
-	if err = m.runSteps(ctx, w, file, text); err == nil {
+	if err = m.runSteps(ctx, w, file, config); err == nil {
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
@@ -115,46 +45,43 @@ func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file, text string)
 			"restore the files from %s and restart %s", err, rollbackErr, backupDir, m.serverName)
 	}
 	_ = os.RemoveAll(backupDir)
-	return fmt.Errorf("%w\nall changes were rolled back: %s listens on port 80 as before", err, m.serverName)
+	return fmt.Errorf("%w\nall changes were rolled back: %s listens as before", err, m.serverName)
 }
 
-const localSiteURL = "http://127.0.0.1:80/"
-
-func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file, text string) error {
-	wantStatus, err := HTTPStatus(ctx, localSiteURL)
-	if err != nil {
-		return fmt.Errorf("cannot verify the move, because %s does not respond: %w", localSiteURL, err)
-	}
-	// The agent needs a listener to start, so it gets a temporary port until port 80 is free.
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file string, config HostConfig) error {
+	trialConfig := config
+	trial, err := temporaryEndpoint()
 	if err != nil {
 		return err
 	}
-	trialAddr := ln.Addr().String()
-	ln.Close()
+	trialConfig.Trial = &trial
+	// In the end other members may respond too, and their default sites may differ.
+	finalProbes := append([]siteProbe{{defaultSiteURL + "backhand/live", siteResponse{status: http.StatusOK}}},
+		m.probes[min(1, len(m.probes)-1):]...)
 	type action = func() error
-	expectStatus := func(url string, status int) action { return func() error { return waitForStatus(ctx, url, status) } }
+	expect := func(probes []siteProbe, at Endpoint) action {
+		return func() error { return waitForSites(ctx, probes, at) }
+	}
 	systemctl := func(words ...string) action { return func() error { return Systemctl(ctx, words...) } }
 	for i, step := range []struct {
 		name    string
 		actions []action
 	}{
-		{fmt.Sprintf("make %s also listen on %v", m.serverName, m.newAddr), []action{
+		{fmt.Sprintf("make %s also listen on loopback", m.serverName), []action{
 			func() error { return m.applyStage(ctx, stageBothPorts) },
-			expectStatus("http://"+m.newAddr.String(), wantStatus),
+			expect(m.probes, m.NewEndpoint()),
 		}},
 		{"start the agent", []action{
-			func() error { return replaceFile(file, text+fmt.Sprintf("\n[[listen]]\naddress = %q\n", trialAddr)) },
+			func() error { return replaceFile(file, trialConfig.TOML()) },
 			systemctl("enable", "--now", "backhand.service"),
-			expectStatus("http://"+trialAddr, wantStatus),
-			func() error { return replaceFile(file, text) },
+			expect(m.probes, trial),
+			func() error { return replaceFile(file, config.TOML()) },
 		}},
-		{"hand port 80 to the agent", []action{
+		{"hand the public ports to the agent", []action{
 			func() error { return m.applyStage(ctx, stageMoved) },
-			func() error { return retryUntilSuccess(ctx, m.checkPortReleased) },
+			func() error { return retryUntilSuccess(ctx, m.checkPortsReleased) },
 			systemctl("reload", "backhand.service"),
-			expectStatus(localSiteURL+"backhand/live", http.StatusOK),
-			expectStatus(localSiteURL, wantStatus),
+			expect(finalProbes, standardEndpoint),
 		}},
 	} {
 		fmt.Fprintf(w, "%d. %s\n", i+1, step.name)
@@ -167,15 +94,36 @@ func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file, text st
 	return nil
 }
 
-// checkPortReleased returns nil if port 80 is free or the agent has already bound it.
-func (m *WebServerMove) checkPortReleased() error {
-	if ln, err := net.Listen("tcp", ":80"); err == nil {
-		return ln.Close()
+// temporaryEndpoint returns two free loopback addresses.
+func temporaryEndpoint() (e Endpoint, err error) {
+	for _, address := range []*string{&e.HTTP, &e.HTTPS} {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return e, err
+		}
+		defer ln.Close()
+		*address = ln.Addr().String()
 	}
-	if PortOwner(netip.AddrPortFrom(Loopback, 80)) == "backhand" {
-		return nil
+	return e, nil
+}
+
+// publicPorts returns the ports that pass from the web server to the agent.
+func (m *WebServerMove) publicPorts() []uint16 {
+	if m.to.https == 0 {
+		return []uint16{80}
 	}
-	return fmt.Errorf("%s is still using port 80: see its error log", m.serverName)
+	return []uint16{80, 443}
+}
+
+func (m *WebServerMove) checkPortsReleased() error {
+	for _, port := range m.publicPorts() {
+		ln, err := net.Listen("tcp", fmt.Sprint(":", port))
+		if err != nil {
+			return fmt.Errorf("%s is still using port %d: see its error log", m.serverName, port)
+		}
+		ln.Close()
+	}
+	return nil
 }
 
 func (m *WebServerMove) backUpFiles(in string) (string, error) {
@@ -187,8 +135,9 @@ func (m *WebServerMove) backUpFiles(in string) (string, error) {
 		if now, _ := os.ReadFile(e.file); string(now) != e.contentByStage[stageOriginal] {
 			err = errors.Join(err, fmt.Errorf("%s changed while setup was running", e.file))
 		}
-		name := filepath.Join(dir, e.file)
-		err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), CreateFile(name, e.contentByStage[stageOriginal], 0o600))
+		if name := filepath.Join(dir, e.file); e.newFileMode == 0 {
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), CreateFile(name, e.contentByStage[stageOriginal], 0o600))
+		}
 	}
 	if err != nil {
 		_ = os.RemoveAll(dir)
@@ -199,7 +148,7 @@ func (m *WebServerMove) backUpFiles(in string) (string, error) {
 // applyStage writes and tests the web server's configuration for a stage, and reloads the server.
 func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
 	for _, e := range m.edits {
-		err = errors.Join(err, replaceFile(e.file, e.contentByStage[stage]))
+		err = errors.Join(err, e.apply(stage))
 	}
 	if err == nil {
 		_, err = runCommand(ctx, m.server.configTestCommand...)
@@ -211,21 +160,38 @@ func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
 	return Systemctl(ctx, "reload-or-restart", m.serverName+".service")
 }
 
+func (e fileEdit) apply(stage int) error {
+	_, err := os.Lstat(e.file)
+	switch missing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR); {
+	case e.newFileMode == 0:
+		return replaceFile(e.file, e.contentByStage[stage])
+	case stage == stageOriginal && !missing:
+		return os.Remove(e.file)
+	case stage != stageOriginal && missing:
+		return CreateFile(e.file, e.contentByStage[stage], e.newFileMode)
+	}
+	return nil
+}
+
 func (m *WebServerMove) rollBack(ctx context.Context) error {
 	var applied time.Time
-	return retryUntilSuccess(ctx, func() error {
+	err := retryUntilSuccess(ctx, func() error {
 		if time.Since(applied) > 3*time.Second { // a reloading server may miss the signal
 			if err := m.applyStage(ctx, stageOriginal); err != nil {
 				return err
 			}
 			applied = time.Now()
 		}
-		c, err := net.DialTimeout("tcp", "127.0.0.1:80", time.Second)
-		if err != nil {
-			return err
+		isClosed := func(port uint16) bool { return PortOwner(netip.AddrPortFrom(Loopback, port)) != m.serverName }
+		if slices.ContainsFunc(m.publicPorts(), isClosed) {
+			return fmt.Errorf("%s has not reopened its ports", m.serverName)
 		}
-		return c.Close()
+		return nil
 	})
+	for file := range m.Certificates {
+		_ = syscall.Rmdir(filepath.Dir(file)) // only if it is empty
+	}
+	return err
 }
 
 // replaceFile atomically replaces the contents of a file, and preserves its owner and mode.
@@ -239,16 +205,6 @@ func replaceFile(file, text string) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	return os.Chown(file, int(owner.Uid), int(owner.Gid))
-}
-
-func waitForStatus(ctx context.Context, url string, want int) error {
-	return retryUntilSuccess(ctx, func() error {
-		status, err := HTTPStatus(ctx, url)
-		if err == nil && status != want {
-			err = fmt.Errorf("%s responds with %d, want %d", url, status, want)
-		}
-		return err
-	})
 }
 
 // retryUntilSuccess calls try until it succeeds, ctx is canceled or 20 seconds have passed.

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,7 +12,7 @@ import (
 var rewrites = []struct{ name, server, text, want string }{
 	{
 		"both families become one line", "nginx", "server { listen 80 default_server; listen [::]:80 default_server ipv6only=on; listen 443 ssl; }",
-		"server { listen 127.0.0.1:8080 default_server; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; listen 443 ssl; }",
+		"server { listen 127.0.0.1:8080 default_server; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; listen 443 ssl; }",
 	},
 	{"each server", "nginx", "server{listen 80;location /{}}server{listen\r\n'*:80';}", "}}server{listen 127.0.0.1:8080;"},
 	{"comments and strings stay", "nginx", "# don't listen 80;\nreturn 200 '; listen 80;';", "# don't listen 80; return 200 '; listen 80;';"},
@@ -22,31 +23,57 @@ var rewrites = []struct{ name, server, text, want string }{
 	{"no plain HTTP", "nginx", "listen 80 proxy_protocol;", "has the option proxy_protocol"},
 	{"behind a proxy", "nginx", "set_real_ip_from 10.0.0.1;", "already reads the client address from a proxy"},
 	{"its ports", "apache2", "listen 0.0.0.0:80\nListen [::]:80\n#Listen 80\nListen 443", "RemoteIPInternalProxy 127.0.0.1 #Listen 80 Listen 443"},
-	{"its hosts", "apache2", "<VirtualHost \"*:80\" *:81>\r\n<VirtualHost *>", "<VirtualHost *:81 *:8080> <VirtualHost *>"},
+	{"its hosts", "apache2", "<VirtualHost \"*:80\" *:81>\r\n<VirtualHost *>", "<VirtualHost *:80 *:81 *:8080> <VirtualHost *>"},
 	{"a host by address", "apache2", "<VirtualHost 10.0.0.1:80>", "is not clearly either port 80"},
 	{"a variable", "apache2", "Listen ${PORT}", "is not clearly either port 80"},
 	{"behind a proxy", "apache2", "RemoteIPHeader X-Real-IP", "already reads the client address from a proxy"},
 }
 
+var httpsRewrites = []struct{ name, server, text, want string }{
+	{
+		"both ports in one block", "nginx", "server { listen [::]:443 ssl ipv6only=on; listen 443 http2 default; listen 80; }",
+		"server { listen 127.0.0.1:8443 ssl http2 default_server; listen 127.0.0.1:8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; port_in_redirect off; }",
+	},
+	{"port_in_redirect is not repeated", "nginx", "server { listen 443 ssl; port_in_redirect off; }", "X-Forwarded-For; port_in_redirect off; }"},
+	{"public port", "nginx", `http { return 200 "$server_port ${server_port}x $server_ports"; }`, `"$public_port ${public_port}x $server_ports";`},
+	{"map of ports", "nginx", "http { }", "map $server_port $public_port { default $server_port; 8080 80; 8443 443; } }"},
+	{"a third port", "nginx", "server { listen 443 ssl; listen 8444 ssl; }", "also listens on 8444"},
+	{"ports in redirects", "nginx", "port_in_redirect on;", "port_in_redirect is on"},
+	{"one address", "nginx", "listen 10.0.0.1:443 ssl;", "is not clearly either port 443"},
+	{"HTTP/3", "nginx", "listen 443 quic;", "has the option quic"},
+	{"client certificates", "nginx", "ssl_verify_client optional;", "requests client certificates"},
+	{
+		"Debian's ports.conf", "apache2", "<IfModule ssl_module>\nListen 443\nListen [::]:443\n</IfModule>\n<IfModule b>\nListen 443\n</IfModule>",
+		"<IfModule ssl_module> Listen 127.0.0.1:8443 https </IfModule> <IfModule b> Listen 127.0.0.1:8443 https </IfModule>",
+	},
+	{"virtual host", "apache2", "<VirtualHost _default_:443 [::]:443>", "<VirtualHost _default_:443 [::]:443 *:8443>"},
+	{"client certificates", "apache2", "SSLVerifyClient require", "requests client certificates"},
+	{"ports in redirects", "apache2", "UseCanonicalPhysicalPort On", "would contain the new port"},
+}
+
 func TestRewriteWebServerConfig(t *testing.T) {
-	for _, tt := range rewrites {
-		got, err := webServers[tt.server].rewrite(tt.text, 8080, false)
-		if err != nil {
-			got = err.Error()
-		}
-		if got = strings.Join(strings.Fields(got), " "); !strings.Contains(got, tt.want) {
-			t.Errorf("%s, %s: %q, want %q", tt.server, tt.name, got, tt.want)
+	for to, tests := range map[ports][]struct{ name, server, text, want string }{{8080, 0}: rewrites, {8080, 8443}: httpsRewrites} {
+		for _, tt := range tests {
+			got, err := webServers[tt.server].rewrite(tt.text, to, false)
+			if err != nil {
+				got = err.Error()
+			}
+			if got = strings.Join(strings.Fields(got), " "); !strings.Contains(got, tt.want) {
+				t.Errorf("%s, %s: %q, want %q", tt.server, tt.name, got, tt.want)
+			}
 		}
 	}
 }
 
 func FuzzRewrite(f *testing.F) {
-	for _, tt := range rewrites {
+	for _, tt := range slices.Concat(rewrites, httpsRewrites) {
 		f.Add(tt.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for name, server := range webServers {
-			if got, err := server.rewrite(text, 9999, false); err == nil && got != text && !strings.Contains(got, ":9999") {
+			server.scan(text, new(siteInventory))
+			got, err := server.rewrite(text, ports{9990, 9991}, false)
+			if err == nil && got != text && !strings.Contains(got, ":999") && !strings.Contains(got, "public_port") {
 				t.Errorf("%s loses something and gets no new port: %q", name, got)
 			}
 		}

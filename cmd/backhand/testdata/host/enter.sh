@@ -12,17 +12,19 @@ cp -a /dev/null /dev/zero /dev/urandom /dev/tty /dev/stdin /dev/stdout /dev/stde
 mkdir -p "$root/dev/pts" "$root/run/lock" "$root/run/systemd/system"
 mount -t devpts -o newinstance devpts "$root/dev/pts"
 ln -s pts/ptmx "$root/dev/ptmx"
-ip link set lo up
-ip link add eth0 type veth peer name switch
-ip addr add 10.58.4.1/24 dev eth0
-ip link set eth0 up
-ip link set switch up
+if [ -z "${IN_LAB-}" ]; then # a lab host already has its network
+	ip link set lo up
+	ip link add eth0 type veth peer name switch
+	ip addr add 10.58.4.1/24 dev eth0
+	ip link set eth0 up
+	ip link set switch up
+fi
 here=$(dirname "$0")
 cp -r "$BRING" "$root/tmp"
 install "$here/systemctl" "$root/usr/bin/systemctl"
-chroot "$root" bash -euc '
+exec chroot "$root" bash -euc '
 	cd /tmp
-	rm -rf /etc/backhand /var/lib/backhand
+	rm -rf /etc/backhand /var/lib/backhand /etc/letsencrypt
 	# exits CODE COMMAND... runs it; said PATTERN looks into what it printed.
 	exits() { local code=0; "${@:2}" >said 2>&1 || code=$?; cat said; [ $code = "$1" ]; }
 	said() { grep -qE -- "$1" said; }

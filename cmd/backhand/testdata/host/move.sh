@@ -29,7 +29,10 @@ soon exits 7 curl -s 127.0.0.1:8080
 
 : It moves, and still knows who the client is.
 exits 0 backhand setup --origin 8080 --move
+! said FAIL || false
 serves '10.58.4.1/?moved'
+mkdir /var/www/html/dir
+[ "$(curl -so /dev/null -w '%{redirect_url}' 10.58.4.1/dir)" = http://10.58.4.1/dir/ ]
 curl -fs 10.58.4.1/backhand/ready
 soon grep '^10.58.4.1 .*moved' /var/log/$SERVER/access.log
 [ "$(grep -c 'listen]]' /etc/backhand/backhand.toml)" = 1 ]

@@ -11,6 +11,11 @@ exits 2 backhand setup --balancer --shared 10.58.4.1
 said 'is in addresses.shared'
 exits 2 backhand setup --origin ftp://127.0.0.1
 exits 1 backhand setup --balancer --keys - </dev/null
+mkdir -p /etc/letsencrypt/renewal
+echo 'authenticator = standalone' >/etc/letsencrypt/renewal/mail.conf
+exits 1 backhand setup --balancer
+said 'certbot opens port 80 to renew mail'
+rm -r /etc/letsencrypt
 backhand keygen >theirs
 chmod 644 theirs
 exits 1 backhand setup --balancer --keys theirs
@@ -41,7 +46,7 @@ said 'systemctl enable --now backhand.service backhand-addresses.service'
 said '--balancer --shared 10.58.4.100 --start --keys - < /etc/backhand/keys'
 [ "$(grep -cF -- "$(awk '$1 == 1 { print $2 }' /etc/backhand/keys)" said)" = 0 ]
 [ "$(stat -c '%a %G' /etc/backhand{,/backhand.toml,/keys} | xargs)" = '755 root 644 root 640 backhand-keys' ]
-[ ! -e asked ]
+! grep -v '^show ' asked || false
 wait $!
 cmp theirs other/keys
 
@@ -52,3 +57,22 @@ said 'already exists: edit it'
 exits 1 backhand setup --origin 8080 -c /etc/backhand/second.toml --keys - <theirs
 said 'with different keys'
 diff -r before /etc/backhand
+
+: As root, check warns about files that the service cannot read.
+touch unprivileged
+exits 0 backhand check --strict
+chgrp root /etc/backhand/keys
+exits 2 backhand check --strict
+said 'cannot read /etc/backhand/keys: run .chgrp backhand-keys'
+chgrp backhand-keys /etc/backhand/keys
+chmod 700 /etc/backhand
+exits 2 backhand check --strict
+said 'cannot read /etc/backhand/backhand.toml'
+exits 2 backhand check --strict other/backhand.toml
+said 'the service cannot see /tmp/'
+
+: A first load balancer that runs has no failed check.
+rm -r /etc/backhand
+exits 0 backhand setup --balancer --start --peer 10.58.4.1 --peer 10.58.4.2
+said 'This is the first host'
+! said FAIL || false

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"backhand/agent/config"
+	"backhand/candidacy"
+	"backhand/cmd/backhand/internal/setup"
+)
+
+// serviceAccessWarnings warns root about files that it can read but the agent's service cannot.
+func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	service := setup.FindServiceUser(ctx)
+	if service == nil {
+		return nil
+	}
+	// The service reaches its own directories through mounts, and not as other processes do.
+	files := slices.DeleteFunc(referencedFiles(cfg.Path), func(file string) bool {
+		return strings.HasPrefix(file, cfg.Node.StateDir+"/") || strings.HasPrefix(file, "/run/credentials/")
+	})
+	if cfg.Path == defaultConfigPath {
+		files = append(files, cfg.Path)
+	}
+	unreadable := service.Unreadable(files)
+	for _, file := range files {
+		remedy, shown := "", cfg.Hide(file)
+		switch dir := service.HiddenDir(file); {
+		case dir != "":
+			remedy = fmt.Sprintf("the service cannot see %s, so move the file to /etc/backhand", dir)
+		case !slices.Contains(unreadable, file):
+			continue
+		case service.Group == "":
+			remedy = "give a group access to it, and add that group to SupplementaryGroups in the service"
+		default:
+			remedy = fmt.Sprintf("run 'chgrp %s %s' and 'chmod g+r %[2]s', and let that group "+
+				"enter the directories above it", service.Group, shown)
+		}
+		warnings = append(warnings, fmt.Sprintf("backhand.service cannot read %s: %s", shown, remedy))
+	}
+	return warnings
+}
+
+// referencedFiles returns the files that are read when a configuration is loaded.
+func referencedFiles(configFile string) (files []string) {
+	env, err := config.System()
+	// A pipe cannot be read a second time.
+	if info, statErr := os.Stat(configFile); err != nil || statErr != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	readFile, readSecret := env.ReadFile, env.ReadSecret
+	env.ReadFile = func(file string) ([]byte, error) {
+		files = append(files, file)
+		return readFile(file)
+	}
+	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
+		files = append(files, file)
+		return readSecret(file)
+	}
+	if text, err := os.ReadFile(configFile); err == nil {
+		_, _ = config.Parse(configFile, text, env, candidacy.Builtin()) // the caller has validated it
+	}
+	slices.Sort(files)
+	return slices.Compact(files)
+}

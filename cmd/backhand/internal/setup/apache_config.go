@@ -1,0 +1,99 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const apacheListenTemplate = `Listen 127.0.0.1:%d
+<IfModule !remoteip_module>
+	LoadModule remoteip_module /usr/lib/apache2/modules/mod_remoteip.so
+</IfModule>
+RemoteIPHeader X-Forwarded-For
+RemoteIPInternalProxy 127.0.0.1
+`
+
+var apachePunctuation = strings.NewReplacer(">", " ", `"`, "")
+
+// splitApacheLine returns a line's directive in lower case, and its arguments.
+func splitApacheLine(line string) (directive string, args []string) {
+	words := strings.Fields(apachePunctuation.Replace(line))
+	if len(words) == 0 {
+		return "", nil
+	}
+	return strings.ToLower(words[0]), words[1:]
+}
+
+func scanApache(text string, sites *siteInventory) {
+	for line := range strings.Lines(text) {
+		switch directive, args := splitApacheLine(line); directive {
+		case "servername", "serveralias":
+			sites.names = append(sites.names, args...)
+		case "sslcertificatefile", "gnutlscertificatefile":
+			sites.certificateFiles = append(sites.certificateFiles, strings.Join(args, " "))
+		}
+	}
+}
+
+func rewriteApache(text string, to ports, keep bool) (string, error) {
+	var out strings.Builder
+	// Debian's ports.conf has a Listen 443 in each of two conditional sections.
+	var movedInSection []uint16
+	for line := range strings.Lines(text) {
+		directive, args := splitApacheLine(line)
+		if strings.HasPrefix(directive, "<") {
+			movedInSection = nil
+		}
+		switch {
+		case len(args) == 0:
+		case strings.HasPrefix(directive, "remoteip"):
+			return "", errRealIPConfigured
+		case directive == "sslverifyclient" && !strings.EqualFold(args[0], "none") && to.https != 0:
+			return "", errClientCertificates
+		case directive == "usecanonicalphysicalport" && strings.EqualFold(args[0], "on"):
+			return "", errors.New("UseCanonicalPhysicalPort is on, so redirects would contain the new port")
+		case directive == "listen":
+			port, err := to.replacementFor(args[0])
+			switch {
+			case err != nil:
+				return "", err
+			case port == 0, slices.Contains(movedInSection, port):
+			case port == to.http:
+				fmt.Fprintf(&out, apacheListenTemplate, port)
+			default:
+				fmt.Fprintf(&out, "%sListen 127.0.0.1:%d https\n", leadingWhitespace(line), port)
+			}
+			if movedInSection = append(movedInSection, port); port != 0 && !keep {
+				continue
+			}
+		case directive == "<virtualhost":
+			addresses, err := addVirtualHostAddresses(args, to)
+			if err != nil {
+				return "", err
+			} else if len(addresses) > len(args) {
+				line = leadingWhitespace(line) + "<VirtualHost " + strings.Join(addresses, " ") + ">\n"
+			}
+		}
+		out.WriteString(line)
+	}
+	return out.String(), nil
+}
+
+// addVirtualHostAddresses appends the new ports to the addresses of a <VirtualHost>. The old ones
+// stay, because a site without ServerName uses its first port in redirects and SERVER_PORT.
+func addVirtualHostAddresses(old []string, to ports) ([]string, error) {
+	addresses := slices.Clone(old)
+	for _, a := range old {
+		port, err := to.replacementFor(a)
+		// These addresses match any port.
+		if err != nil && !slices.Contains([]string{"*", "*:*", "_default_", "_default_:*"}, a) {
+			return nil, err
+		}
+		if added := fmt.Sprintf("*:%d", port); port != 0 && !slices.Contains(addresses, added) {
+			addresses = append(addresses, added)
+		}
+	}
+	return addresses, nil
+}

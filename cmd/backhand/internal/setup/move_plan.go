@@ -1,0 +1,223 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+
+	"github.com/rogpeppe/go-internal/diff"
+)
+
+// Loopback is the address to which a web server is moved.
+var Loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+
+// WebServerMove moves a web server to loopback ports, and gives port 80 to the agent. If the web
+// server has HTTPS sites, the agent also gets port 443 and copies of their certificates.
+type WebServerMove struct {
+	serverName string
+	server     webServer
+	to         ports
+	certbot    *certbot
+	edits      []fileEdit
+	probes     []siteProbe // the first is for the default site
+
+	// Certificates holds the contents of the agent's certificate files, by path.
+	Certificates map[string]string
+	// HTTPSNames lists the host names in those certificates.
+	HTTPSNames []string
+}
+
+// The stages that the web server's configuration goes through, in order.
+const (
+	stageOriginal = iota
+	stageBothPorts
+	stageMoved
+)
+
+type fileEdit struct {
+	file           string
+	contentByStage [3]string
+	newFileMode    fs.FileMode // 0 if the file exists before the move
+}
+
+func newFileEdit(file, text string, mode fs.FileMode) fileEdit {
+	return fileEdit{file, [3]string{stageBothPorts: text, stageMoved: text}, mode}
+}
+
+// UsesHTTPSPort reports whether program listens on port 443.
+func UsesHTTPSPort(program string) bool {
+	return PortOwner(netip.AddrPortFrom(Loopback, 443)) == program
+}
+
+// PlanMove reads the configuration of program and plans its move to port. configDir is the
+// directory of the agent's configuration. PlanMove changes nothing.
+func PlanMove(ctx context.Context, program string, port uint16, configDir string) (*WebServerMove, error) {
+	server, known := webServers[program]
+	if !known {
+		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
+	}
+	m := &WebServerMove{serverName: program, server: server, to: ports{http: port}}
+	if other := PortOwner(netip.AddrPortFrom(Loopback, port)); other != "" {
+		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
+	}
+	sites, err := m.readConfiguration(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m.certbot, err = readCertbot(certbotDir); err != nil {
+		return nil, err
+	}
+	if err := m.certbot.checkRenewable(sites); err != nil {
+		return nil, err
+	}
+	var certbotEdits []fileEdit
+	if len(sites.certificateFiles) > 0 && UsesHTTPSPort(program) {
+		if certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, "certificates")); err != nil {
+			return nil, err
+		}
+	}
+	if len(m.certbot.lineages) > 0 {
+		certbotEdits = append(certbotEdits, m.certbot.settingsEdit(m.to))
+	}
+	if err := m.rewriteConfiguration(); err != nil {
+		return nil, err
+	}
+	m.edits = append(m.edits, certbotEdits...)
+	for _, e := range m.edits {
+		if _, err := os.Lstat(e.file); err == nil && e.newFileMode != 0 {
+			return nil, fmt.Errorf("%s already exists: move it away", e.file)
+		}
+	}
+	return m, m.recordResponses(ctx, sites)
+}
+
+// readConfiguration loads the web server's files into m.edits.
+func (m *WebServerMove) readConfiguration(ctx context.Context) (*siteInventory, error) {
+	listed, err := runCommand(ctx, m.server.listFilesCommand...)
+	if err != nil {
+		return nil, err
+	}
+	sites := new(siteInventory)
+	for _, found := range m.server.filePattern.FindAllStringSubmatch(listed, -1) {
+		file, err := filepath.EvalSymlinks(found[1]) // preserve the symlinks in sites-enabled
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(m.edits, func(e fileEdit) bool { return e.file == file }) {
+			continue
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		m.server.scan(string(text), sites)
+		m.edits = append(m.edits, fileEdit{file: file, contentByStage: [3]string{stageOriginal: string(text)}})
+	}
+	return sites, nil
+}
+
+// rewriteConfiguration completes m.edits, and drops the files that do not change.
+func (m *WebServerMove) rewriteConfiguration() (err error) {
+	movesPort := false
+	for i := range m.edits {
+		content := &m.edits[i].contentByStage
+		for _, stage := range []int{stageBothPorts, stageMoved} {
+			content[stage], err = m.server.rewrite(content[stageOriginal], m.to, stage == stageBothPorts)
+			if err != nil {
+				return fmt.Errorf("%s: %w", m.edits[i].file, err)
+			}
+		}
+		movesPort = movesPort || content[stageBothPorts] != content[stageMoved]
+	}
+	if !movesPort {
+		return errors.New("none of its configuration files mentions port 80")
+	}
+	m.edits = slices.DeleteFunc(m.edits, func(e fileEdit) bool {
+		return e.contentByStage[stageMoved] == e.contentByStage[stageOriginal]
+	})
+	return nil
+}
+
+// planHTTPS chooses the port that replaces 443, and returns the certificate copies and their hook.
+func (m *WebServerMove) planHTTPS(sites *siteInventory, certificateDir string) ([]fileEdit, error) {
+	lineages, err := m.certbot.lineagesOf(sites.certificateFiles)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := user.LookupGroup(KeyGroup); err != nil {
+		return nil, fmt.Errorf("the agent could not read the private keys without the group %s: "+
+			"see install.md in the manual", KeyGroup)
+	}
+	for port := uint16(8443); m.to.https == 0; port++ {
+		if port == 8543 {
+			return nil, errors.New("ports 8443 to 8542 are all in use")
+		}
+		if port != m.to.http && PortOwner(netip.AddrPortFrom(Loopback, port)) == "" {
+			m.to.https = port
+		}
+	}
+	edits := []fileEdit{m.certbot.deployHook(certificateDir, m.serverName)}
+	m.Certificates = map[string]string{}
+	for _, l := range lineages {
+		file := filepath.Join(certificateDir, l.name+".pem")
+		m.Certificates[file], m.HTTPSNames = l.pem, append(m.HTTPSNames, l.names...)
+		edits = append(edits, newFileEdit(file, l.pem, 0o640))
+	}
+	return edits, nil
+}
+
+// recordResponses requests each site, so that the move can be verified.
+func (m *WebServerMove) recordResponses(ctx context.Context, sites *siteInventory) error {
+	plain := siteURLs("http", slices.Concat(sites.names, m.HTTPSNames))
+	for _, url := range slices.Concat([]string{defaultSiteURL}, plain, siteURLs("https", m.HTTPSNames)) {
+		response, err := standardEndpoint.request(ctx, url, nil)
+		if err != nil {
+			return fmt.Errorf("each site must respond, and have a certificate that this host "+
+				"trusts: %w", err)
+		}
+		m.probes = append(m.probes, siteProbe{url, response})
+	}
+	return nil
+}
+
+// NewEndpoint returns the web server's addresses after the move. HTTPS may be empty.
+func (m *WebServerMove) NewEndpoint() Endpoint {
+	e := Endpoint{HTTP: netip.AddrPortFrom(Loopback, m.to.http).String()}
+	if m.to.https != 0 {
+		e.HTTPS = netip.AddrPortFrom(Loopback, m.to.https).String()
+	}
+	return e
+}
+
+// CompareHTTPSSites returns an error unless another host responds to the names in this host's
+// certificates as this host does, over both schemes.
+func (m *WebServerMove) CompareHTTPSSites(ctx context.Context, other Endpoint) error {
+	urls := slices.Concat(siteURLs("http", m.HTTPSNames), siteURLs("https", m.HTTPSNames))
+	for _, p := range m.probes {
+		if slices.Contains(urls, p.url) {
+			if err := p.check(ctx, other); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// WriteDiff shows the planned changes, except for the contents of private keys.
+func (m *WebServerMove) WriteDiff(w io.Writer) {
+	for _, e := range m.edits {
+		if _, isSecret := m.Certificates[e.file]; isSecret {
+			fmt.Fprintf(w, "new file %s: a copy of the certificate and its key\n", e.file)
+			continue
+		}
+		before, after := e.contentByStage[stageOriginal], e.contentByStage[stageMoved]
+		fmt.Fprintf(w, "%s", diff.Diff(e.file, []byte(before), e.file, []byte(after)))
+	}
+}

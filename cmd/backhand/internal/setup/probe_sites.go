@@ -1,0 +1,132 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Endpoint holds the addresses at which a server accepts HTTP and HTTPS.
+type Endpoint struct{ HTTP, HTTPS string }
+
+var standardEndpoint = Endpoint{"127.0.0.1:80", "127.0.0.1:443"}
+
+// siteResponse is the part of a response that a move must preserve. It omits the path and query of
+// a redirect, which may differ in each response.
+type siteResponse struct {
+	status   int
+	location string // scheme, host and port
+}
+
+func (r siteResponse) String() string {
+	if r.location == "" {
+		return fmt.Sprint(r.status)
+	}
+	return fmt.Sprintf("%d to %s", r.status, r.location)
+}
+
+// siteProbe is a URL and its response before the move.
+type siteProbe struct {
+	url  string
+	want siteResponse
+}
+
+// defaultSiteURL reaches the site that serves unknown host names.
+const defaultSiteURL = "http://127.0.0.1/"
+
+var plainHostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9_.-]*[a-z0-9])?$`)
+
+// siteURLs returns a URL for each name. It makes up a name for a wildcard, and skips other patterns.
+func siteURLs(scheme string, names []string) (urls []string) {
+	for _, name := range names {
+		name = strings.TrimPrefix(strings.ToLower(name), ".")
+		if parent, ok := strings.CutPrefix(name, "*."); ok {
+			name = "backhand-setup." + parent
+		}
+		if plainHostName.MatchString(name) {
+			urls = append(urls, scheme+"://"+name+"/")
+		}
+	}
+	slices.Sort(urls)
+	return slices.Compact(urls)
+}
+
+// request sends GET for a URL to the endpoint, without a DNS lookup. It verifies certificates.
+func (e Endpoint) request(ctx context.Context, rawURL string, header http.Header) (siteResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, rawURL, nil)
+	if err != nil {
+		return siteResponse{}, err
+	}
+	if header != nil {
+		req.Header = header
+	}
+	address := e.HTTP
+	if req.URL.Scheme == "https" {
+		address = e.HTTPS
+	}
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true, DialContext: dial}).RoundTrip(req)
+	if err != nil {
+		return siteResponse{}, fmt.Errorf("%s at %s: %w", rawURL, address, err)
+	}
+	defer res.Body.Close()
+	r := siteResponse{status: res.StatusCode}
+	if to, err := res.Location(); err == nil {
+		r.location = to.Scheme + "://" + to.Host
+	}
+	return r, nil
+}
+
+func (p siteProbe) check(ctx context.Context, at Endpoint) error {
+	got, err := at.request(ctx, p.url, nil)
+	if err == nil && got != p.want {
+		err = fmt.Errorf("%s responds with %v, want %v", p.url, got, p.want)
+	}
+	return err
+}
+
+// waitForSites waits until each probe has had its expected response.
+func waitForSites(ctx context.Context, probes []siteProbe, at Endpoint) error {
+	for _, p := range probes {
+		if err := retryUntilSuccess(ctx, func() error { return p.check(ctx, at) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
+// the client uses HTTPS. Behind a load balancer, that is an endless redirect. It tries the origin's
+// own name and the names of certbot's certificates, and accepts an origin that is not running.
+func CheckOrigin(ctx context.Context, origin *url.URL) error {
+	if origin.Scheme != "http" {
+		return nil
+	}
+	names := []string{origin.Hostname()}
+	if c, err := readCertbot(certbotDir); err == nil {
+		for _, l := range c.lineages {
+			names = append(names, l.names...)
+		}
+	}
+	for _, site := range siteURLs("http", names) {
+		r, err := Endpoint{HTTP: origin.Host}.request(ctx, site, http.Header{"X-Forwarded-Proto": {"https"}})
+		if err != nil {
+			return nil
+		}
+		if r.location+"/" == "https"+strings.TrimPrefix(site, "http") {
+			return fmt.Errorf("the origin %v redirects %s to HTTPS, which would never end behind "+
+				"a load balancer", origin, site)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,32 @@
+package setup
+
+import (
+	"fmt"
+	"testing"
+)
+
+const dynamicUserUnit = "LoadState=loaded\nDynamicUser=yes\nUser=no-such-user\nUID=[not set]\nSupplementaryGroups=7 8\n"
+
+func TestParseServiceUser(t *testing.T) {
+	for properties, want := range map[string]string{
+		"LoadState=not-found\nDynamicUser=no":            "<nil>",
+		"LoadState=loaded\nDynamicUser=no\nUser=":        "<nil>",
+		"LoadState=loaded\nUser=root":                    "<nil>",
+		"LoadState=loaded\nUser=4321\nGroup=4322":        "&{4321 [4322] [] 4322}",
+		dynamicUserUnit:                                  "&{65519 [65519 7 8] [] 7}",
+		dynamicUserUnit + "UID=5\nGID=6\nPrivateTmp=yes": "&{5 [6 7 8] [/tmp/ /var/tmp/] 7}",
+	} {
+		if got := fmt.Sprint(parseServiceUser(properties)); got != want {
+			t.Errorf("%q: %s, want %s", properties, got, want)
+		}
+	}
+}
+
+func FuzzParseServiceUser(f *testing.F) {
+	f.Add(dynamicUserUnit)
+	f.Fuzz(func(t *testing.T, properties string) {
+		if s := parseServiceUser(properties); s != nil && (s.uid == 0 || len(s.groups) == 0) {
+			t.Errorf("%+v is root or has no primary group", s)
+		}
+	})
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"slices"
+	"time"
+
+	"backhand/cmd/backhand/internal/setup"
+	"backhand/gossip/doctor"
+	"backhand/status"
+)
+
+// discoveryDuration covers two beats at the default interval.
+const discoveryDuration = 2500 * time.Millisecond
+
+// compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any load
+// balancer may get a request for any site and send it to any member, so all need the same sites.
+func (s *setupWizard) compareWithCluster() error {
+	if s.generatedKey {
+		return nil
+	}
+	peers, err := s.discoverPeers()
+	if err != nil {
+		return err
+	}
+	if s.hasPeers = len(peers) > 0; !s.hasPeers && s.config.HTTPSOrigin != "" && s.c.IsSet("keys") {
+		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
+			"be compared: check --cluster, --peer and that the firewalls allow UDP port 4445, or " +
+			"omit --keys on the first host"))
+	}
+	for _, peer := range peers {
+		view, err := fetchPeerView(s.c.Context, peer.Addr)
+		if err == nil {
+			err = s.compareWithPeer(peer.Addr, view)
+		} else if s.config.HTTPSOrigin == "" {
+			continue
+		} else {
+			err = fmt.Errorf("its sites cannot be compared, because its status page is not "+
+				"available (%w): add this host to its status.allow", err)
+		}
+		if err != nil {
+			return httpsRefusal(fmt.Errorf("cannot join %s (%v): %s", sanitizeRemoteText(peer.Name),
+				peer.Addr, sanitizeRemoteText(err.Error())))
+		}
+	}
+	return nil
+}
+
+func (s *setupWizard) discoverPeers() ([]doctor.Answer, error) {
+	keys, err := s.parsed.Keyring()
+	if err != nil {
+		return nil, err
+	}
+	facts, err := doctor.Examine(s.c.Context, doctorConfig(s.parsed), doctor.Options{
+		For: discoveryDuration, Page: s.parsed.Status.Path, Keys: keys,
+		Agent: func(context.Context) (*doctor.Agent, error) { return nil, errors.New("not started yet") },
+	})
+	if err != nil {
+		return nil, fmt.Errorf("setup: look for other hosts: %w", err)
+	}
+	return facts.Answers, nil
+}
+
+func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, error) {
+	const maxViewSize = 16 << 20
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+peer.String()+"/backhand/view.json", nil)
+	if err != nil {
+		return nil, err
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("status %d", res.StatusCode)
+	}
+	view := new(status.View)
+	return view, json.NewDecoder(io.LimitReader(res.Body, maxViewSize)).Decode(view)
+}
+
+func (s *setupWizard) compareWithPeer(peer netip.AddrPort, view *status.View) error {
+	routes := func(farm string) bool {
+		return slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Farm == farm })
+	}
+	serves := func(farm string) bool {
+		return slices.ContainsFunc(view.Rows, func(r status.Row) bool { return r.Self && r.Farm == farm })
+	}
+	farm, httpsFarm := s.config.Farm, s.config.HTTPSFarm()
+	peerHasHTTPS := routes(httpsFarm) || serves(httpsFarm)
+	switch hasHTTPS := s.config.HTTPSOrigin != ""; {
+	case !hasHTTPS && peerHasHTTPS:
+		return errors.New("it serves HTTPS, and this host has no certificates: set up the same " +
+			"sites with certbot here first")
+	case hasHTTPS && !peerHasHTTPS && (routes(farm) || serves(farm)):
+		return fmt.Errorf("it has the farm %q without HTTPS: stop its agent, or choose another "+
+			"--farm", farm)
+	case !peerHasHTTPS:
+		return nil
+	}
+	for _, c := range view.Certificates {
+		for _, name := range c.Names {
+			if serves(httpsFarm) && !slices.Contains(s.move.HTTPSNames, name) {
+				return fmt.Errorf("it has a certificate for %s, and this host has none", name)
+			}
+		}
+	}
+	if !routes(httpsFarm) {
+		return nil
+	}
+	at := setup.Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
+	if err := s.move.CompareHTTPSSites(s.c.Context, at); err != nil {
+		return fmt.Errorf("its sites differ from this host's: %w", err)
+	}
+	return nil
+}
+
+// httpsRefusal explains that setup has stopped to protect HTTPS sites.
+func httpsRefusal(reason error) error {
+	return fmt.Errorf("setup: nothing was changed: %w\nSee certbot.md in the manual for the "+
+		"layouts that setup supports", reason)
+}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"encoding/pem"
+	"fmt"
+	"log"
+	"net"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+
+	"github.com/letsencrypt/pebble/v2/ca"
+	"github.com/letsencrypt/pebble/v2/db"
+	"github.com/letsencrypt/pebble/v2/va"
+	"github.com/letsencrypt/pebble/v2/wfe"
+	"github.com/miekg/dns"
+)
+
+// pebbleDirVariable makes the test binary run pebble, Let's Encrypt's CA for tests. It needs its own
+// process to validate challenges from a network namespace.
+const pebbleDirVariable = "BACKHAND_TEST_PEBBLE"
+
+// runPebble serves ACME on port 14000 until the process is killed. It writes the certificates that
+// clients must trust to dir/roots.pem, and resolves each name to the address in the file dir/NAME.
+func runPebble(dir string) error {
+	nameServer, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	go dns.ActivateAndServe(nameServer, nil, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
+		response, name := new(dns.Msg).SetReply(q), q.Question[0].Name
+		address, err := os.ReadFile(filepath.Join(dir, name[:len(name)-1]))
+		if err == nil && q.Question[0].Qtype == dns.TypeA {
+			record, _ := dns.NewRR(name + " 1 IN A " + string(address))
+			response.Answer = []dns.RR{record}
+		}
+		_ = w.WriteMsg(response)
+	}))
+	logger, store := log.Default(), db.NewMemoryStore()
+	const ninetyDays = 90 * 24 * 3600
+	signer := ca.New(logger, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: ninetyDays}})
+	validator := va.New(logger, 80, 443, false, nameServer.Addr().String(), store)
+	web := wfe.New(logger, store, validator, signer, []string{"ca.example.com"}, false, false, 0, 0)
+	server := httptest.NewUnstartedServer(web.Handler())
+	if server.Listener, err = net.Listen("tcp", ":14000"); err != nil {
+		return err
+	}
+	server.StartTLS() // its certificate covers *.example.com
+	roots := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	if err := os.WriteFile(filepath.Join(dir, "roots.pem"), append(roots, signer.GetRootCert(0).PEM()...), 0o644); err != nil {
+		return err
+	}
+	fmt.Println("pebble is up")
+	select {}
+}
