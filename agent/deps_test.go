@@ -38,7 +38,7 @@ var arrows = map[string]string{
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
-		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/template proxy/internal/when",
+		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/rewrite proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -64,6 +64,7 @@ var arrows = map[string]string{
 	"proxy/internal/netset":   "",
 	"proxy/internal/rate":     "proxy/internal/netset",
 	"proxy/internal/template": "",
+	"proxy/internal/rewrite":  "proxy/internal/headers proxy/internal/urlpath proxy/internal/when",
 	"proxy/internal/when":     "proxy/internal/urlpath",
 
 	"status":                     "candidacy gossip/node status/internal/clientaddr",

@@ -138,6 +138,7 @@ func proxyRoute(r config.Route) proxy.Route {
 		Name: r.Name, Listen: r.Listen, When: r.When, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
 		Host: r.Host, Path: r.Path, Files: r.Files, Farm: r.Farm, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty,
 		RetryOn: r.RetryOn, ErrorOn: r.ErrorOn, Hedge: r.Hedge, NoHedge: r.NoHedge,
+		PathRegex: r.PathRegex, HostRegex: r.HostRegex,
 	}
 }
 

@@ -81,33 +81,37 @@ func deniesAccess(r *route) bool {
 
 // checkAccess applies the access rules. The rate limit precedes the password check, to bound
 // guessing. Explain's requests are not counted, and are assumed to have valid credentials.
-func (x *exchange) checkAccess() error {
+func (x *exchange) checkAccess() error { return x.checkAccessRules(x.accessRoutes, len(x.routes), nil) }
+
+// checkAccessRules applies the rules in access. The responses of its first numRouting routes are
+// left to the caller, and the rates of the counted routes are skipped.
+func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counted []*route) error {
 	client := x.client.Client
-	for i := len(x.routes); i < len(x.accessRoutes); i++ {
-		if inherited := x.accessRoutes[i]; deniesAccess(inherited) {
+	for i := numRouting; i < len(access); i++ {
+		if inherited := access[i]; deniesAccess(inherited) {
 			return failure.New(failure.RouteResponse, failure.RouteStatus(inherited.Answer))
 		}
 	}
 	anyClient := x.isExplain && client.IsUnspecified()
-	for _, r := range x.accessRoutes {
+	for _, r := range access {
 		if hasDeny(r) && !anyClient && (r.denied.Contains(client) || r.denied.Contains(netset.BehindNAT64(client))) {
 			return failure.New(failure.ClientDenied, nil)
 		}
 	}
-	for r := range x.accessRoutes.inEffect(hasAllow) {
+	for r := range access.inEffect(hasAllow) {
 		if !r.allowed.Contains(client) && !anyClient {
 			return failure.New(failure.ClientNotAllowed, nil)
 		}
 	}
-	if x.accessRoutes.first(requiresClientCert) != nil &&
+	if access.first(requiresClientCert) != nil &&
 		!(x.isExplain && x.listener != nil && x.listener.ClientCAs != nil) {
 		if err := x.verifyClientCert(); err != nil {
 			return failure.New(failure.NoClientCert, err)
 		}
 	}
-	for r := range x.accessRoutes.inEffect(hasRate) {
-		if x.isExplain {
-			break
+	for r := range access.inEffect(hasRate) {
+		if x.isExplain || slices.Contains(counted, r) {
+			continue
 		}
 		g := &x.site.access
 		g.proxyDetector.Sample(client, x.clientIsProxy(), x.now)
@@ -115,7 +119,7 @@ func (x *exchange) checkAccess() error {
 			return failure.New(failure.RateLimited, failure.RetryAfter(wait))
 		}
 	}
-	for r := range x.accessRoutes.inEffect(hasUsers) {
+	for r := range access.inEffect(hasUsers) {
 		if err := x.checkPassword(r.Users); err != nil {
 			return err
 		}

@@ -81,12 +81,13 @@ type requestState struct {
 
 	// The fields below are not needed once the response has arrived.
 
-	connInfo      *connInfo
-	path          urlpath.Path
-	query         string // without the question mark
-	host          string // as received
-	rewrittenPath []byte // excludes the path of the member's URL; nil: not rewritten
-	client        headers.Forwarding
+	connInfo       *connInfo
+	path           urlpath.Path
+	query          string // without the question mark
+	host           string // as received
+	rewrittenPath  []byte // excludes the path of the member's URL; nil: not rewritten
+	rewrittenQuery []byte // see upstreamQuery; nil: not rewritten
+	client         headers.Forwarding
 
 	routes       matchedRoutes
 	accessRoutes matchedRoutes // the routes whose access rules apply

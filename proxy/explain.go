@@ -103,7 +103,7 @@ func (h *Handler) Explain(q Question) Explanation {
 		e.Path = x.path.Normalized
 	}
 	if rt := x.route; rt != nil {
-		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)
+		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)+string(x.rewrittenQuery)
 	}
 	e.Route, e.Rules, e.Redirect = x.outcome.Route, x.explainRules(err == nil && (x.hasRules || q.RouteOnly)), x.location
 	if rt := x.routes.terminal(); rt != nil && len(x.routes) > 1 {
@@ -289,7 +289,7 @@ func (e *Explanation) recordDecision(x *exchange, d *decision, emptyReason failu
 		e.Chosen = &m
 	}
 	if d.member != nil && d.member.Path() != "" {
-		e.To = string(x.pathForMember(d.member))
+		e.To = string(x.pathForMember(d.member)) + string(x.rewrittenQuery)
 	}
 	if d.redirectHost != "" {
 		e.Status, e.Redirect = http.StatusFound, x.memberRedirectURL(d)
@@ -362,29 +362,24 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 		return "route " + r.label
 	}
 	for _, r := range x.routes {
-		if r.When != "" {
-			all = append(all, Met{"when", strings.Join(strings.Fields(r.When), " "), from(r)})
+		for _, m := range []Met{
+			{"host_regex", r.HostRegex, from(r)},
+			{"path_regex", r.PathRegex, from(r)},
+			{"when", strings.Join(strings.Fields(r.ownCondition), " "), from(r)},
+		} {
+			if m.Value != "" {
+				all = append(all, m)
+			}
 		}
 	}
-	for i, r := range x.accessRoutes {
-		if i >= len(x.routes) && deniesAccess(r) {
-			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
+	all = append(all, explainAccess(x.accessRoutes, len(x.routes), from)...)
+	guards, _ := x.targetGuards() // admit has reported the error
+	for _, access := range guards {
+		for _, m := range explainAccess(access, 0, from) {
+			if later := (Met{m.Key, m.Value, m.From + ", for the rewritten path"}); !slices.Contains(all, m) && !slices.Contains(all, later) {
+				all = append(all, later)
+			}
 		}
-		if hasDeny(r) {
-			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
-		}
-	}
-	for r := range x.accessRoutes.inEffect(hasAllow) {
-		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
-	}
-	if r := x.accessRoutes.first(requiresClientCert); r != nil {
-		all = append(all, Met{"client_cert", "demanded", from(r)})
-	}
-	for r := range x.accessRoutes.inEffect(hasRate) {
-		all = append(all, Met{"rate", r.Rate.String(), from(r)})
-	}
-	for r := range x.accessRoutes.inEffect(hasUsers) {
-		all = append(all, Met{"users", r.Users, from(r)})
 	}
 	if forwarded {
 		all = append(all,
@@ -404,6 +399,31 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
 	return append(all, x.explainResponseRules()...)
+}
+
+// explainAccess lists the rules that checkAccessRules applies.
+func explainAccess(access matchedRoutes, numRouting int, from func(*route) string) (all []Met) {
+	for i, r := range access {
+		if i >= numRouting && deniesAccess(r) {
+			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
+		}
+		if hasDeny(r) {
+			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
+		}
+	}
+	for r := range access.inEffect(hasAllow) {
+		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
+	}
+	if r := access.first(requiresClientCert); r != nil {
+		all = append(all, Met{"client_cert", "demanded", from(r)})
+	}
+	for r := range access.inEffect(hasRate) {
+		all = append(all, Met{"rate", r.Rate.String(), from(r)})
+	}
+	for r := range access.inEffect(hasUsers) {
+		all = append(all, Met{"users", r.Users, from(r)})
+	}
+	return all
 }
 
 // explainHeaderRules appends header rules, and removes the earlier ones that they override.

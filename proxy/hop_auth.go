@@ -55,7 +55,7 @@ func (x *exchange) hopTarget() []byte {
 	case req.Form == h1.OriginForm || req.Has(h1.BackhandHop):
 		return req.Target
 	}
-	x.hopTargetBuf = append(append(x.hopTargetBuf[:0], path...), req.Query...)
+	x.hopTargetBuf = append(append(x.hopTargetBuf[:0], path...), x.upstreamQuery()...)
 	return x.hopTargetBuf
 }
 

@@ -74,7 +74,7 @@ func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	if at.fallbackURL != nil {
 		return appendFallbackTarget(b, x.fallbackMethod(), at.fallbackURL)
 	}
-	b = h1.AppendRequestLine(b, req.Method, x.pathForMember(at.member), req.Query)
+	b = h1.AppendRequestLine(b, req.Method, x.pathForMember(at.member), x.upstreamQuery())
 	if host := x.upstreamHost(); host != "" {
 		return h1.AppendField(b, "Host", host)
 	}

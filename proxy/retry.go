@@ -305,11 +305,11 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 // memberRedirectURL returns the URL that sends the client directly to the member, with the member's
 // own scheme. The path is rewritten only for a physical, because an agent does that itself.
 func (x *exchange) memberRedirectURL(d *decision) string {
-	path := x.path.Raw
+	path, query := x.path.Raw, x.req.Query
 	if d.member.Node == nil {
-		path = headers.UnsafeString(x.pathForMember(d.member))
+		path, query = headers.UnsafeString(x.pathForMember(d.member)), x.upstreamQuery()
 	}
-	return urlmap.MemberScheme(d.member) + "://" + d.redirectHost + path + headers.UnsafeString(x.req.Query)
+	return urlmap.MemberScheme(d.member) + "://" + d.redirectHost + path + headers.UnsafeString(query)
 }
 
 // chooseOriginForHop chooses the local origin, because a request makes at most one hop. If the

@@ -21,6 +21,9 @@ func (x *exchange) rewritePath() error {
 	if x.route.To == "" {
 		return nil
 	}
+	if x.route.template != nil {
+		return x.rewriteByTemplate()
+	}
 	to, ok := x.route.appendRewrittenPath(x.rewriteBuf[:0], x.path.Raw)
 	if !ok {
 		return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+x.route.To)
@@ -55,6 +58,14 @@ func (x *exchange) upstreamPath() string {
 		return headers.UnsafeString(x.rewrittenPath)
 	}
 	return x.path.Raw
+}
+
+// upstreamQuery returns the query for members, with its question mark.
+func (x *exchange) upstreamQuery() []byte {
+	if x.rewrittenQuery != nil {
+		return x.rewrittenQuery
+	}
+	return x.req.Query
 }
 
 // pathForMember returns the full path for a member, which may be nil. It is valid until the next
@@ -127,7 +138,7 @@ func (x *exchange) newURLMapper(rewrites bool) *urlmap.Mapper {
 		ClientScheme: x.client.Proto, ClientHost: x.clientAuthority(),
 	}
 	if x.req.MethodID == h1.MethodGet || x.req.MethodID == h1.MethodHead {
-		m.RequestURI = string(x.pathForMember(x.at.member)) + headers.UnsafeString(x.req.Query)
+		m.RequestURI = string(x.pathForMember(x.at.member)) + headers.UnsafeString(x.upstreamQuery())
 	}
 	if !rewrites {
 		return m
@@ -136,7 +147,7 @@ func (x *exchange) newURLMapper(rewrites bool) *urlmap.Mapper {
 	if x.route != nil {
 		m.FarmNames[1] = x.route.Farm
 	}
-	if x.rewrittenPath != nil {
+	if x.rewrittenPath != nil && x.route.template == nil { // a template cannot be reversed
 		m.PublicPrefix, m.TargetPrefix = x.route.prefix, x.route.to
 	}
 	if f := x.h.cfg.Snapshot().Farm(x.outcome.Farm); f != nil {

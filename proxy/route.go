@@ -14,6 +14,7 @@ import (
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/netset"
+	"backhand/proxy/internal/rewrite"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -27,6 +28,11 @@ type Route struct {
 	Path   string   // prefix, in whole segments: "/app" is not "/apple"; "" is "/"
 	Files  []string // path.Match patterns for any path segment, such as "*.php"; none: all
 	When   string   // a condition in the language of byExpr; "": always
+
+	// PathRegex and HostRegex are RE2 patterns that must match as well, as if they were part of
+	// When. To and Redirect can use their groups, as in {path.1} or {host.NAME}. With PathRegex, To
+	// and Redirect replace the whole path, and To may have a query.
+	PathRegex, HostRegex string
 
 	// Redirect is a URL or path that replaces Path in a redirect. Nothing is appended if it
 	// contains ?, #, {path} or {uri}, and a trailing ? is removed. See also [RedirectHTTPS].
@@ -77,7 +83,7 @@ type route struct {
 	label             string   // unique name for metrics and logs
 	prefix            string   // normalized by urlpath.Normal, without trailing slash
 	files             []string // normalized
-	to                string   // To without trailing slash
+	to                string   // To, or the directory of template, without trailing slash
 	matchesPathParams bool     // Path or Files contain ";"
 
 	index                       int             // in the configured order
@@ -86,6 +92,8 @@ type route struct {
 	isDenyRule                  bool            // rejects by Files or When; precedes longer paths
 	hasRules                    bool            // it does more than name a farm
 	when                        *when.Condition // nil: always
+	ownCondition                string          // When without the regular expressions
+	template                    *rewrite.Target // To or Redirect if it uses them; else nil
 	redirectTarget              *redirectTarget // may be nil
 	requestRules, responseRules []headerRule
 
@@ -141,11 +149,16 @@ func (r *route) compile() (errs []error) {
 		}
 		r.files = append(r.files, urlpath.NormalizePattern(f))
 	}
-	if r.To != "" && !urlpath.IsCleanPrefix(r.To) {
+	if setting, err := r.compileRegex(); err != nil {
+		bad("%s: %w", setting, err)
+	}
+	if r.To != "" && !r.isTemplate(r.To) && !urlpath.IsCleanPrefix(r.To) {
 		bad("invalid target path %q: it must start with a slash, "+
 			"be percent-encoded and have no dot segments", r.To)
 	}
-	r.to = strings.TrimRight(r.To, "/")
+	if r.to = strings.TrimRight(r.To, "/"); r.template != nil && r.To != "" {
+		r.to = r.template.Dir()
+	}
 	for _, err := range r.compileRules() {
 		if err != nil {
 			bad("%w", err)
@@ -175,7 +188,9 @@ func (r *route) compileRules() []error {
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
 	}
-	r.redirectTarget, errTarget = parseRedirect(r.Redirect)
+	if !r.isTemplate(r.Redirect) {
+		r.redirectTarget, errTarget = parseRedirect(r.Redirect)
+	}
 	respondsItself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
@@ -224,7 +239,7 @@ func hasOwnChain(r *route) bool {
 func (r *route) applyChain(base *route) *route {
 	known, ok := r.derivedRoutes.Load(base)
 	if !ok {
-		derived := &route{Route: base.Route, label: base.label, prefix: base.prefix, to: base.to}
+		derived := &route{Route: base.Route, label: base.label, prefix: base.prefix, to: base.to, template: base.template}
 		derived.Chain = r.Chain
 		known, _ = r.derivedRoutes.LoadOrStore(base, derived)
 	}

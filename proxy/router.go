@@ -23,7 +23,8 @@ type Routes struct {
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
 	hasConditions bool
-	scopes        func() scopeIndex // built on first use, because requests do not need it
+	byTarget      map[targetKey][]*route // see indexTargets
+	scopes        func() scopeIndex      // built on first use, because requests do not need it
 }
 
 // hostRoutes indexes routes by host.
@@ -53,11 +54,12 @@ func NewRoutes(list []Route) (*Routes, error) {
 			}
 			seen[key] = true
 		}
-		rs.all, rs.hasConditions = append(rs.all, rt), rs.hasConditions || r.When != ""
+		rs.all, rs.hasConditions = append(rs.all, rt), rs.hasConditions || rt.When != ""
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+	rs.byTarget = indexTargets(rs.all)
 	rs.scopes = sync.OnceValue(func() scopeIndex { return newScopeIndex(rs.all) })
 	for rank, rt := range slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity) {
 		rt.rank = rank
@@ -118,7 +120,8 @@ func compareNarrowness(a, b *route) int {
 type routeSearch struct {
 	port uint16 // of the listener
 	host string
-	req  *when.Request // matches sets its Path; nil if no route has a condition
+	req  *when.Request     // matches sets its Path; nil if no route has a condition
+	skip func(*route) bool // reports whether to ignore a route; may be nil
 
 	path         string // one interpretation of the request's path
 	pathNoParams string // the same without path parameters
@@ -226,7 +229,7 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 		return ls
 	}
 	ix.visit(s.pathNoParams, func(r *route) bool {
-		if !r.matches(s) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
+		if !r.matches(s) || s.skip != nil && s.skip(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
 			return true
 		}
 		ls = append(ls, r)
@@ -276,8 +279,7 @@ func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path)
 	return ls, nil
 }
 
-// findRoute routes a client's request and applies the rules.
-func (x *exchange) findRoute() error {
+func (x *exchange) newRouteSearch() routeSearch {
 	s := routeSearch{host: headers.HostName(x.host)}
 	if x.listener != nil {
 		s.port = x.listener.Port
@@ -285,6 +287,12 @@ func (x *exchange) findRoute() error {
 	if rs := x.site.Routes; rs != nil && rs.hasConditions {
 		s.req = x.conditionRequest(s.host)
 	}
+	return s
+}
+
+// findRoute routes a client's request and applies the rules.
+func (x *exchange) findRoute() error {
+	s := x.newRouteSearch()
 	found, err := x.site.Routes.findRoute(x.routesBuf[:], s, &x.path)
 	if err != nil {
 		return err

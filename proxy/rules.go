@@ -157,7 +157,7 @@ func (x *exchange) applyRules() error {
 	case r == nil || r.Farm != "":
 		x.prepareRequestRules()
 		return nil
-	case r.redirectTarget != nil:
+	case r.redirectTarget != nil, r.template != nil:
 		return x.redirectByRoute(r)
 	default:
 		return failure.New(failure.RouteResponse, failure.RouteStatus(r.Answer))
@@ -216,7 +216,7 @@ func parseRedirect(redirect string) (*redirectTarget, error) {
 		return nil, errors.New("{value} and {member} work only in response headers")
 	case strings.Contains(redirect, "$1"):
 		return nil, errors.New("remove $1: the rest of the path after the route's prefix is " +
-			"appended automatically")
+			"appended automatically; for a capture, set path_regex and use {path.1}")
 	case !t.isPathOnly && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) ||
 		rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
 		return nil, errors.New(`use a URL such as "https://example.com", a path such as "/new", ` +
@@ -227,6 +227,15 @@ func parseRedirect(redirect string) (*redirectTarget, error) {
 
 // redirectByRoute sets x.location from the route's Redirect and returns the reason to respond with.
 func (x *exchange) redirectByRoute(r *route) error {
+	redirect := failure.New(failure.RouteRedirect, failure.RouteStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
+	if r.template != nil {
+		url, err := x.expandTemplate(r)
+		if err != nil {
+			return err
+		}
+		x.location = url.String()
+		return redirect
+	}
 	t := r.redirectTarget
 	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
 		return failure.New(failure.NoHost, nil)
@@ -255,7 +264,7 @@ func (x *exchange) redirectByRoute(r *route) error {
 		url = "/" + strings.TrimLeft(url, "/")
 	}
 	x.location = url
-	return failure.New(failure.RouteRedirect, failure.RouteStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
+	return redirect
 }
 
 var redirectEscaper = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")

@@ -77,6 +77,7 @@ func (p *parser) routingSite() (*proxy.Site, error) {
 		list = append(list, proxy.Route{
 			Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When, Name: r.Name,
 			Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules, Farm: r.Farm, Chain: r.Chain,
+			PathRegex: r.PathRegex, HostRegex: r.HostRegex,
 		})
 	}
 	routes, err := proxy.NewRoutes(list)

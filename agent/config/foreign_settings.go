@@ -37,7 +37,11 @@ var foreignSettings = []struct{ keys, instead string }{
 	{
 		"strip_prefix strip_path handle_path add_prefix rewrite replace_path",
 		`set to = "http://FARM/" instead of farm in the [[route]]; its path replaces the route's ` +
-			`path`,
+			`path, or the whole path if path_regex is set`,
+	},
+	{
+		"regex regexp path_reg path_regexp rewrite_rule redirect_match",
+		`set path_regex or host_regex in the [[route]], and use {path.1} or {host.1} in to or redirect`,
 	},
 	{
 		"proxy_pass reverse_proxy use_backend default_backend target",

@@ -30,6 +30,8 @@ type Route struct {
 	Path   string   // prefix of whole segments; no trailing slash unless it is "/"
 	Files  []string // globs for the last segment, such as "*.php"; empty matches all
 	When   string   // condition on the request; "" always matches
+	// PathRegex and HostRegex must match too. To and Redirect can use their groups.
+	PathRegex, HostRegex string
 
 	Redirect string
 	Answer   int
@@ -79,7 +81,7 @@ func (p *parser) readRoute(s *section) {
 	}
 	text, ok := s.String("path", `"/"`)
 	switch err := checkPath(text); {
-	case !s.Has("path") && slices.ContainsFunc(append([]string{"host", "files", "listen", "when"}, ruleKeys...), s.Has):
+	case !s.Has("path") && slices.ContainsFunc(append([]string{"host", "files", "listen", "when", "path_regex", "host_regex"}, ruleKeys...), s.Has):
 		r.Path = "/"
 	case !ok && !s.Has("path"):
 		s.ReportMissing("path", `"/"`)
@@ -99,11 +101,13 @@ func (p *parser) readRoute(s *section) {
 		}
 	}
 	p.readConditions(s, &r)
+	p.readRegex(s, &r)
 	r.Rules = p.readRules(s)
 	var target rewriteTarget
 	if noFarm := p.readDirectResponse(s, &r); !noFarm {
 		target = p.readRouteFarm(s, &r)
 	}
+	p.checkRegex(s, &r)
 	r.Chain = p.readChain(s)
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || 502 <= n && n <= 504 })
@@ -202,7 +206,7 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 	if s.Get("farm"); !ok {
 		return g
 	}
-	g, err := parseRewriteTarget(text)
+	g, err := parseRewriteTarget(text, r.usesCaptures(text))
 	if err != nil {
 		p.Wrong(s.LineOf("to"), "route.to is %q: %v", text, err)
 		return rewriteTarget{}
@@ -211,8 +215,9 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 	return g
 }
 
-// parseRewriteTarget parses "http://farm/path/" or the URL of a server.
-func parseRewriteTarget(text string) (g rewriteTarget, err error) {
+// parseRewriteTarget parses "http://farm/path/" or the URL of a server. The path of a template is
+// returned as written.
+func parseRewriteTarget(text string, isTemplate bool) (g rewriteTarget, err error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
 		return g, errors.New(farmTargetHint + serverTargetHint)
@@ -223,6 +228,9 @@ func parseRewriteTarget(text string) (g rewriteTarget, err error) {
 	}
 	if err := g.parseHost(); err != nil {
 		return rewriteTarget{}, err
+	}
+	if isTemplate {
+		return g, nil
 	}
 	if err := checkUpstreamPath(g.path); err != nil {
 		return rewriteTarget{}, err
@@ -382,7 +390,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	if r.Redirect, ok = s.String("redirect", `"https://example.com"`); strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
 		r.Redirect = proxy.RedirectHTTPS
 	}
-	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil {
+	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil && (r.Redirect == "" || !r.usesCaptures(r.Redirect)) {
 		p.Wrong(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
 	}
 	if v := s.Get("answer"); v != nil {
@@ -438,7 +446,7 @@ func (p *parser) nameRoutes() {
 	conditions, named := map[string]int{}, map[string]int{}
 	for i := range p.cfg.Route {
 		r := &p.cfg.Route[i]
-		if label := r.label(); r.Name == "" && r.When != "" {
+		if label := r.label(); r.Name == "" && r.isConditional() {
 			conditions[label]++
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
@@ -520,7 +528,7 @@ func hasPathPrefix(path, prefix string) bool {
 // warnRedirectLoop warns about a redirect to a path that the same route matches again.
 func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
-	if strings.HasPrefix(to, "/") && r.When == "" && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
+	if strings.HasPrefix(to, "/") && !r.isConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
 		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !p.hasLongerRoute(to, r.Path) {
 		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",

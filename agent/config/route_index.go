@@ -69,7 +69,7 @@ func (r Route) matchKeys() (keys []string) {
 	for _, host := range orZero(r.Host) {
 		for _, file := range orZero(r.Files) {
 			for _, port := range orZero(r.Listen) {
-				keys = append(keys, fmt.Sprintf("%d %q", port, []string{host, r.Path, file, r.When}))
+				keys = append(keys, fmt.Sprintf("%d %q", port, []string{host, r.Path, file, r.When, r.PathRegex, r.HostRegex}))
 			}
 		}
 	}

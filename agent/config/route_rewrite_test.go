@@ -229,7 +229,7 @@ func FuzzRewriteTo(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		g, err := parseRewriteTarget(text)
+		g, err := parseRewriteTarget(text, false)
 		if err != nil {
 			return
 		}

@@ -230,6 +230,23 @@ func (w Quirks) escapesRoot(path string) bool {
 	return false
 }
 
+// HasDotSegment reports whether a path has a "." or ".." segment under any interpretation.
+func HasDotSegment(path string) bool {
+	for i := 0; i < len(path); {
+		var segment string
+		segment, i = (decodeSlashes | backslashIsSlash).nextSegment(path, i)
+		if k := segmentKind(segment, true); k == dotSegment || k == dotDotSegment {
+			return true
+		}
+	}
+	return false
+}
+
+// NormalizeWithSeparators is like [Normalize], but treats %2F and backslashes as slashes.
+func NormalizeWithSeparators(path string) string {
+	return NormalizeWith(path, decodeSlashes|backslashIsSlash)
+}
+
 // AfterSegments returns the rest of a raw path after the given number of named segments. Empty and
 // "." segments are not counted. The parameters of the last skipped segment are part of the result.
 func AfterSegments(path string, names int) string {

@@ -195,9 +195,7 @@ func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool)
 		if err != nil {
 			c.errorf(right, "%v", err)
 		}
-		// A pattern such as ^[^%]*$ is about the encoding, and must not see the decoded path.
-		encoded := strings.Contains(pattern, "%") && isASCII(pattern) && !strings.Contains(pattern, " ")
-		o.alsoDecoded = o.subject.name == "path" && !encoded
+		o.alsoDecoded = o.subject.name == "path" && SeesDecodedPath(pattern)
 		return o.compare(re.MatchString, pattern, want)
 	case isLiteral:
 		literal := o.normalize(c.stringLiteral(right))

@@ -118,6 +118,20 @@ func isEncodedText(c byte) bool {
 	return c == ' ' || c >= 0x80 || strings.IndexByte("\"<>[\\]^`{|}", c) >= 0
 }
 
+// SeesDecodedPath reports whether a pattern is matched against the decoded path too. A pattern such
+// as ^[^%]*$ is about the encoding, and must not be.
+func SeesDecodedPath(pattern string) bool {
+	return !strings.Contains(pattern, "%") || !isASCII(pattern) || strings.Contains(pattern, " ")
+}
+
+// DecodePath returns the decoded form of a normalized path that patterns see.
+func DecodePath(path string) string {
+	if !strings.Contains(path, "%") {
+		return path
+	}
+	return string(appendDecoded(nil, path))
+}
+
 // appendDecoded decodes the ordinary text in a path. Delimiters, percent signs and control
 // characters stay encoded, so the path keeps its structure.
 func appendDecoded(b []byte, path string) []byte {

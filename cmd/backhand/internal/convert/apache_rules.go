@@ -162,12 +162,17 @@ func translateApacheVariables(s string) (string, bool) {
 	})
 }
 
+var shortRewriteFlags = map[string]string{
+	"redirect": "r", "forbidden": "f", "gone": "g", "proxy": "p", "nocase": "nc", "ornext": "or", "last": "l", "end": "l",
+	"qsappend": "qsa", "qsdiscard": "qsd", "noescape": "ne",
+}
+
 // parseRewriteFlags returns the mod_rewrite flags of d, keyed by their short names.
 func parseRewriteFlags(d *directive) map[string]string {
 	flags := map[string]string{}
 	for f := range strings.SplitSeq(strings.ToLower(strings.Trim(d.arg(2), "[]")), ",") {
 		name, value, _ := strings.Cut(f, "=")
-		flags[cmp.Or(map[string]string{"redirect": "r", "forbidden": "f", "gone": "g", "proxy": "p", "nocase": "nc", "ornext": "or", "last": "l", "end": "l"}[name], name)] = cmp.Or(value, "temp")
+		flags[cmp.Or(shortRewriteFlags[name], name)] = cmp.Or(value, "temp")
 	}
 	return flags
 }
@@ -196,6 +201,7 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		flags, from := parseRewriteFlags(d), slices.Concat(passed, conditions, []*directive{d})
 		pattern, negated := strings.CutPrefix(d.arg(0), "!")
 		at, valid := regexpCondition("path", pattern, flags["nc"] != "")
+		target := apacheCaptureTarget(d.arg(0), d.arg(1), flags, conditions)
 		if conditions, d.appliesTo = nil, matchAll; !negated {
 			d.appliesTo = matchRegexpSuperset(pattern, flags["nc"] != "")
 		}
@@ -223,7 +229,7 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 			r.set("answer", tomlNumber(status))
 			add(d, from, r)
 		case ok && known && status != "":
-			if found := regexpRedirectRules(rest.and(when), pattern, url, status, flags["nc"] != "", d); found != nil {
+			if found := regexpRedirectRules(rest.and(when), pattern, url, status, flags["nc"] != "", target, d); found != nil {
 				add(d, from, found...)
 			} else {
 				d.addNote(NotConverted, reasonUnsupportedRewrite)
@@ -236,7 +242,13 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		case flags["p"] != "" && (strings.HasPrefix(url, "ws://") || strings.HasPrefix(url, "wss://")):
 			d.setDefaultNote(NotConverted, "WebSocket requests follow the same routes as other requests")
 		default:
-			d.addNote(NotConverted, reasonUnsupportedRewrite)
+			var found []*rule
+			if ok && flags["p"] != "" {
+				found = a.proxyRewriteRules(newRule(rest.and(when), from...), target, d)
+			}
+			if rules = append(rules, found...); found == nil {
+				d.addNote(NotConverted, reasonUnsupportedRewrite)
+			}
 		}
 	}
 	for _, d := range a.server.findAll("redirectmatch") {
@@ -245,11 +257,11 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 		if when, ok := regexpCondition("path", pattern, false); ok && url == "" {
 			found[0].condition = when
 			found[0].set("answer", status)
-		} else if found = regexpRedirectRules(matchAll, pattern, url, status, false, d); found == nil {
+		} else if found = regexpRedirectRules(matchAll, pattern, url, status, false, a.redirectMatchTarget(d), d); found == nil {
 			// A RedirectMatch never applies to proxied requests.
 			d.notes, d.defaultNote = nil, conversionNote{LeftToWebServer, ""}
 		}
-		if add(d, []*directive{d}, found...); found != nil && a.server.findAll("proxypass") != nil {
+		if add(d, []*directive{d}, found...); found != nil && found[0].get("path_regex") == "" && a.server.findAll("proxypass") != nil {
 			d.addNote(Approximated, "it also applies to the paths of ProxyPass")
 		}
 	}

@@ -395,7 +395,9 @@ func (a *apacheConverter) convertBackhandChain(r *rule, s scope) {
 
 // convertProxySettings converts the headers, limits and access rules of proxied requests.
 func (a *apacheConverter) convertProxySettings(r *rule, s scope, pass *directive, host string) {
-	reportUnknownOptions(pass, "timeout retry keepalive upgrade lbmethod stickysession")
+	if pass.name == "proxypass" {
+		reportUnknownOptions(pass, "timeout retry keepalive upgrade lbmethod stickysession")
+	}
 	switch {
 	case s.findEffective("proxypreservehost").matches("*/on"):
 	case host != "":

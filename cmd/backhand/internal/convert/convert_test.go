@@ -107,7 +107,7 @@ var meanings = []struct{ what, text, want string }{
 	{"Apache implies TLS on port 443", "<VirtualHost *:443>\nSSLCertificateFile /a.pem\n</VirtualHost>", `{ cert = "/a.pem"`},
 	{"and on a port for https", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
 	{"the header of forwardfor", frontend("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
-	{"an index file becomes its directory", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/"...gets a request for /app/`},
+	{"an exact path can become a file", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/index.html"...path_regex = "^/$"`},
 	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
 	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
 	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},

@@ -60,7 +60,7 @@ var closures = []struct {
 	{proxied("") + server(`listen a.test:80; server_name a.test; deny all;`), "listen", 1},
 	{"<VirtualHost *:80>\n" + passed("") + "\n</VirtualHost>\n<VirtualHost a.test:80>\nServerName a.test\n" +
 		inLocation("Require all denied") + "\n</VirtualHost>\n", "<VirtualHost a.test", 0},
-	{server(`location = / { proxy_pass http://10.0.0.1/home; }`), "proxy_pass", 0},
+	{server(`location / { proxy_pass http://10.0.0.1/home; }`), "proxy_pass", 0},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", "ssl_client_certificate /2;"), "ssl_client_certificate /2", 1},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", "ssl_client_certificate /1;"), "", 2},
 	{tlsServer("a", "ssl_client_certificate /1;") + tlsServer("b", ""), "ssl_verify_client", 1},

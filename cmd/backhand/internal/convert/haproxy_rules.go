@@ -82,7 +82,38 @@ func (h haproxyConverter) backendRules(front scope, name string, m match, from .
 			d.addNote(Approximated, "the client's address is always sent: see proxy.trusted_proxies")
 		}
 	}
+	if d := convertibleReplacePath(back); d != nil {
+		_, when, acls, _ := splitHAProxyRule(back, d)
+		url := "/" + strings.TrimPrefix(backslashGroup.ReplaceAllString(d.arg(2), "{path.$1}"), "/")
+		rewritten := r.clone(r.and(when))
+		rewritten.entries = slices.DeleteFunc(rewritten.entries, func(e *tableEntry) bool { return e.key == "farm" })
+		t := captureTarget{url: url, path: d.arg(1), keepsQuery: true}
+		f := &farm{name: h.backendFarm(back).name} // r has the chain
+		rules = append(rules, rewritten.rewriteWithCaptures(t, f, append([]*directive{d}, acls...)...)...)
+	}
 	return append(rules, r)
+}
+
+var backslashGroup = regexp.MustCompile(`\\(\d)`)
+
+// convertibleReplacePath returns the last replace-path of a backend, provided that no other rule
+// can see or skip its result. Otherwise it returns nil.
+func convertibleReplacePath(s scope) *directive {
+	all := s.findAll("http-request/replace-path")
+	if all == nil || s[len(s)-1].name == "frontend" || s.findAll("use_backend default_backend redirect http-request/allow") != nil {
+		return nil
+	}
+	d := all[len(all)-1]
+	seesResult := func(e *directive) bool {
+		words, _, _, _ := splitHAProxyRule(s, e)
+		return e.order > d.order && (!e.matches("*/???-header") || len(words) < len(e.args) ||
+			strings.Contains(e.text, "%[path") || strings.Contains(e.text, "%[url"))
+	}
+	if words, _, _, ok := splitHAProxyRule(s, d); !ok || len(words) != 3 || strings.ContainsAny(d.arg(2), "%?{") ||
+		slices.ContainsFunc(s.findAll("http-request"), seesResult) {
+		return nil
+	}
+	return d
 }
 
 // directResponseRules returns the rules of a section that respond without using a backend.
@@ -94,6 +125,9 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 			if allowed {
 				d.setDefaultNote(NotNeeded, "an earlier rule allows all requests")
 				continue
+			}
+			if d.matches("*/replace-path") && d == convertibleReplacePath(s) {
+				continue // see backendRules
 			}
 			words, when, acls, ok := splitHAProxyRule(s, d)
 			switch d.name {

@@ -39,6 +39,7 @@ type nginxConverter struct {
 	*converter
 	httpBlock *directive
 	site      *site
+	locations []*rule // the rules of all locations, once they are converted
 }
 
 func convertNginx(c *converter, top *directive) {
@@ -59,13 +60,14 @@ func convertNginx(c *converter, top *directive) {
 		d.setDefaultNote(NotNeeded, "WebSocket is proxied automatically")
 	}
 	for _, server := range all.findAll("server") {
-		n, s := nginxConverter{c, all, &site{}}, scope{all, server}
+		n, s := nginxConverter{converter: c, httpBlock: all, site: &site{}}, scope{all, server}
 		server.isContainer = true
 		n.convertServerNames(server)
 		n.convertListen(s)
 		n.convertGlobals(s)
 		final, tentative := n.nestedLocationRules(s, matchAll)
-		n.site.rules = slices.Concat(n.rewriteRules(s, matchAll), final, tentative)
+		n.locations = slices.Concat(final, tentative)
+		n.site.rules = slices.Concat(n.rewriteRules(s, matchAll), n.locations)
 		if !slices.ContainsFunc(n.site.rules, func(r *rule) bool { return r.match == matchAll }) {
 			n.site.rules = append(n.site.rules, n.contentRules(s, matchAll, "")...)
 		}

@@ -167,13 +167,15 @@ func (n nginxConverter) rewriteRules(s scope, m match) (rules []*rule) {
 				d.addNote(NotConverted, reasonUnsupportedCondition)
 			}
 		case "return":
-			found = []*rule{newRule(m)}
-			n.convertReturn(found[0], d)
+			found = n.returnRules(s, newRule(m), d)
 		case "rewrite":
 			d.appliesTo = matchRegexpSuperset(d.arg(0), false)
 			status := map[string]string{"permanent": "301", "redirect": "302"}[d.arg(2)]
-			if url, ok := n.translateVariables(d.arg(1)); ok && (status != "" || strings.Contains(url, "://")) {
-				found = regexpRedirectRules(m, d.arg(0), url, cmp.Or(status, "302"), false, d)
+			if status == "" && !strings.Contains(d.arg(1), "://") {
+				rules = append(rules, n.serverRewriteRules(s, m, d)...)
+			} else if t, ok := n.captureTarget(s, d, d.arg(1)); ok {
+				url, _ := n.translateVariables(d.arg(1))
+				found = regexpRedirectRules(m, d.arg(0), url, cmp.Or(status, "302"), false, t, d)
 			}
 		}
 		for _, r := range found {
@@ -186,10 +188,15 @@ func (n nginxConverter) rewriteRules(s scope, m match) (rules []*rule) {
 	return rules
 }
 
-func (n nginxConverter) convertReturn(r *rule, d *directive) {
+func (n nginxConverter) returnRules(s scope, r *rule, d *directive) []*rule {
 	status, target := d.arg(0), d.arg(1)
 	if tomlNumber(status) != status {
 		status, target = "302", status
+	}
+	if t, ok := n.captureTarget(s, d, target); ok && strings.HasPrefix(status, "30") {
+		if rules := r.redirectWithCaptures(t, status, d); rules != nil {
+			return rules
+		}
 	}
 	switch url, known := n.translateVariables(target); {
 	case strings.HasPrefix(status, "30") && (!known || strings.Contains(url, "$")):
@@ -204,12 +211,18 @@ func (n nginxConverter) convertReturn(r *rule, d *directive) {
 			d.addNote(Approximated, "the response has no body")
 		}
 	}
+	return []*rule{r}
+}
+
+// ifWords returns the condition of an if, without its parentheses.
+func ifWords(d *directive) []string {
+	text := strings.Join(d.args, "\x00")
+	text = strings.TrimPrefix(strings.TrimPrefix(text, "("), "\x00")
+	return strings.Split(strings.TrimSuffix(strings.TrimSuffix(text, ")"), "\x00"), "\x00")
 }
 
 func (n nginxConverter) ifCondition(d *directive) (when string, ok bool) {
-	text := strings.Join(d.args, "\x00")
-	text = strings.TrimPrefix(strings.TrimPrefix(text, "("), "\x00")
-	words := strings.Split(strings.TrimSuffix(strings.TrimSuffix(text, ")"), "\x00"), "\x00")
+	words := ifWords(d)
 	p, _ := n.translateVariables(words[0])
 	operand := conditionOperand(p)
 	if words[0] == "$https" && len(words) == 3 && strings.HasSuffix(words[1], "=") {
@@ -275,6 +288,12 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 	if d.name == "grpc_pass" {
 		url = "h2c://" + strings.TrimPrefix(url, "grpc://")
 	}
+	var target captureTarget
+	if m := passWithVariables.FindStringSubmatch(d.arg(0)); m != nil && d.parent.findAll("rewrite") == nil {
+		if t, ok := n.captureTarget(s, d, m[2]); ok {
+			url, target = m[1], t
+		}
+	}
 	scheme, host, to, ok := splitURL(url)
 	farm := func(base string) *farm { return n.upstreamFarm(scheme, host, base, d) }
 	if socket, is := strings.CutPrefix(url, "http://unix:"); is && !strings.Contains(url, "$") {
@@ -289,6 +308,13 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 		return []*rule{r}
 	}
 	n.convertProxySettings(s, r, d, host)
+	if target.url != "" {
+		if rules = r.rewriteWithCaptures(target, farm(""), d); rules == nil {
+			r.failClosed(d, reasonUnsupportedRewrite)
+			return []*rule{r}
+		}
+		return rules
+	}
 	// replace adds the rules for a changed path, and reports whether they take all requests of r.
 	replace := func(old, to string, by *directive) bool {
 		switch dir, file := path.Split(to + strings.TrimPrefix(r.path, old)); {
@@ -298,9 +324,14 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 			r.forwardTo(farm(strings.TrimSuffix(dir, "/")), "/", d, by)
 			rules = append(rules, r)
 			return true
-		case strings.HasSuffix(r.path, "/") && strings.HasPrefix(file, "index."):
-			by.addNote(Approximated, "a route cannot replace "+r.path+" with a file: the server gets a request for "+dir)
-			old, to = r.path, dir
+		case strings.HasSuffix(r.path, "/") && file != "":
+			t := captureTarget{url: dir + file, path: "^" + regexp.QuoteMeta(r.path) + "$", keepsQuery: true}
+			exact := r.clone(r.match)
+			exact.impliedConditions = []string{matchExact(r.path).condition}
+			if found := exact.rewriteWithCaptures(t, farm(""), d, by); found != nil {
+				rules = append(rules, found...)
+				return true
+			}
 		}
 		rules = append(rules, r.replacePrefix(old, to, by, func(r *rule, to string) {
 			r.forwardTo(farm(""), to, d, by)
@@ -308,8 +339,12 @@ func (n nginxConverter) proxyPassRules(s scope, r *rule, d *directive, prefix st
 		return strings.HasPrefix(r.prefix(), old)
 	}
 	for _, e := range s[len(s)-1].findAll("rewrite") {
-		old, onto, ok := parsePrefixRewrite(e.arg(0), e.arg(1))
-		if ok && e.arg(2) == "break" && !keepsURI && !strings.Contains(onto, "://") && replace(old, onto, e) {
+		if e.arg(2) != "break" || keepsURI || strings.Contains(e.arg(1), "://") {
+			continue
+		}
+		if old, onto, _ := parsePrefixRewrite(e.arg(0), e.arg(1)); !isExactPrefixRewrite(e.arg(0), e.arg(1)) {
+			rules = append(rules, n.breakRewriteRules(s, r, farm(""), e, d)...)
+		} else if replace(old, onto, e) {
 			return rules
 		}
 	}

@@ -29,6 +29,9 @@ type rule struct {
 	viaLocalServer bool       // its requests still pass through this host's web server
 	scope          scope      // the blocks whose directives apply to it
 	earlyResponder *directive // the return or redirect that answers before access rules are checked
+
+	impliedConditions []string // the parts of condition that path_regex and host_regex repeat
+	needsSiteHost     bool     // see captureTarget.ofSiteHost
 }
 
 var matchAll = match{path: "/"}
@@ -123,9 +126,7 @@ func not(when string) string { return "!(" + when + ")" }
 
 // regexpCondition returns the condition that operand matches pattern, and whether it is valid RE2.
 func regexpCondition(operand, pattern string, ignoreCase bool) (string, bool) {
-	if ignoreCase {
-		pattern = "(?i)" + pattern
-	}
+	pattern = withIgnoreCase(pattern, ignoreCase)
 	_, err := regexp.Compile(pattern)
 	return operand + " matches `" + pattern + "`", err == nil && !strings.Contains(pattern, "`")
 }
@@ -303,20 +304,27 @@ func parsePrefixRewrite(pattern, with string) (old, to string, ok bool) {
 	return m[1], to, true
 }
 
-// regexpRedirectRules converts a redirect with a path regexp, or returns nil if unsupported.
-func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, d *directive) []*rule {
+// regexpRedirectRules converts a redirect with a path regexp, or returns nil if unsupported. url is
+// the target with $1 for captures, and t is the same in the general form, or zero if there is none.
+func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, t captureTarget, d *directive) []*rule {
 	r := newRule(m, d)
-	if old, to, ok := parsePrefixRewrite(pattern, url); ok && len(old) <= 1 {
-		if strings.HasSuffix(to, "/") != (old == "/") {
-			d.addNote(Approximated, "the path is appended after exactly one slash")
+	if old, to, _ := parsePrefixRewrite(pattern, url); t.keepsQuery && t.host == "" && isExactPrefixRewrite(pattern, url) {
+		if len(old) <= 1 {
+			r.redirectToURL(strings.TrimSuffix(to, "/")+"{uri}", status, d)
+			return []*rule{r}
+		} else if !ignoreCase {
+			return r.replacePrefix(old, to, d, func(r *rule, to string) { r.redirectPrefix(to, status, d) })
 		}
-		r.redirectToURL(strings.TrimSuffix(to, "/")+"{uri}", status, d)
-		return []*rule{r}
-	} else if ok && !ignoreCase {
-		return r.replacePrefix(old, to, d, func(r *rule, to string) { r.redirectPrefix(to, status, d) })
+	}
+	hasCaptures := captureReference.MatchString(url) || strings.Contains(t.url, "{path.") || t.host != ""
+	losesQuery := t.keepsQuery && !strings.HasSuffix(url, "{path}") && !strings.Contains(url, "{uri}")
+	if t.path != "" && (hasCaptures || losesQuery) {
+		if rules := r.redirectWithCaptures(t, status, d); rules != nil {
+			return rules
+		}
 	}
 	when, ok := regexpCondition("path", pattern, ignoreCase)
-	if !ok || captureReference.MatchString(url) {
+	if !ok || hasCaptures {
 		d.addNote(NotConverted, reasonUnsupportedRewrite)
 		return nil
 	}

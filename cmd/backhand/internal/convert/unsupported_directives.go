@@ -23,7 +23,7 @@ const (
 		"check them on the members"
 	reasonUnsupportedAuth = "the agent checks only addresses, htpasswd files and client certificates: use " +
 		"allow, users or client_cert, or check on the members"
-	reasonUnsupportedRewrite = "a route can only replace a path prefix: write a route with to or redirect"
+	reasonUnsupportedRewrite = "no route is known to be equivalent: write one with path_regex and to or redirect"
 	reasonNoWAF              = "the agent has no web application firewall: run it on the members"
 	reasonHeadersPerRoute    = "headers are set, added or removed for a whole route: use request_headers or " +
 		"response_headers"

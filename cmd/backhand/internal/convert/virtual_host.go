@@ -323,7 +323,7 @@ func (c *converter) writeSites() error {
 				add(hosts, p, s.rules)
 			}
 			if isDefault {
-				add(nil, p, slices.Concat(byPattern[p], s.rules))
+				add(nil, p, slices.Concat(byPattern[p], s.defaultSiteRules()))
 			}
 			for _, d := range s.nameDirectives {
 				if d.setDefaultNote(NotNeeded, "an earlier site has the same name"); isDefault {
@@ -359,8 +359,8 @@ func (c *converter) writeRoutes(s *site, rules []*rule, hosts []string, ports []
 		if hosts != nil {
 			t.set("host", formatList(hosts, tomlString), s.nameDirectives...)
 		}
-		if t.set("path", tomlString(r.path)); r.condition != "" {
-			t.set("when", tomlString(r.condition))
+		if t.set("path", tomlString(r.path)); r.writtenCondition() != "" {
+			t.set("when", tomlString(r.writtenCondition()))
 		}
 		t.entries = append(t.entries, r.entries...)
 	}

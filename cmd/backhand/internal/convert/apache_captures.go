@@ -1,0 +1,77 @@
+package convert
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var conditionGroup = regexp.MustCompile(`%(\d)`)
+
+// apacheCaptureTarget translates the substitution of a RewriteRule. The result has no pattern if
+// there is no equivalent.
+func apacheCaptureTarget(pattern, text string, flags map[string]string, conditions []*directive) captureTarget {
+	text, dropsQuery := strings.CutSuffix(text, "?")
+	t := captureTarget{keepsQuery: flags["qsd"] == "" && (!dropsQuery && !strings.Contains(text, "?") || flags["qsa"] != "")}
+	if n := len(conditions); n > 0 && conditionGroup.MatchString(text) {
+		last := conditions[n-1]
+		isAlternative := func(d *directive) bool { return parseRewriteFlags(d)["or"] != "" }
+		if (last.arg(0) == "%{HTTP_HOST}" || last.arg(0) == "%{SERVER_NAME}") && strings.IndexAny(last.arg(1), "!=-<>") != 0 &&
+			!slices.ContainsFunc(conditions, isAlternative) {
+			t.host = withIgnoreCase(last.arg(1), parseRewriteFlags(last)["nc"] != "")
+			text = conditionGroup.ReplaceAllString(text, "{host.$1}")
+		}
+	}
+	url, known := translateApacheVariables(dollarGroup.ReplaceAllString(text, "{path.$1}"))
+	for flag := range flags {
+		known = known && slices.Contains([]string{"", "r", "p", "l", "nc", "ne", "qsa", "qsd"}, flag)
+	}
+	// Apache reads %1 as a capture, and encodes a # unless it is told not to.
+	if known && !strings.HasPrefix(pattern, "!") && !strings.Contains(url, "%") && (flags["ne"] != "" || !strings.Contains(url, "#")) {
+		t.url, t.path = url, withIgnoreCase(pattern, flags["nc"] != "")
+	}
+	return t
+}
+
+// redirectMatchTarget translates the target of a RedirectMatch. The result has no pattern if a
+// ProxyPass or an earlier Redirect may take some of its requests.
+func (a *apacheConverter) redirectMatchTarget(d *directive) captureTarget {
+	_, pattern, url := parseRedirect(d)
+	t := captureTarget{url: dollarGroup.ReplaceAllString(url, "{path.$1}"), keepsQuery: !strings.Contains(url, "?")}
+	scope := matchRegexpSuperset(pattern, false)
+	precedes := func(e *directive) bool {
+		_, old, _ := parseRedirect(e)
+		return e.parent.name != "<virtualhost" && e.parent.parent != nil || // in a section
+			(e.name == "proxypass" || e.order < d.order || e.parent != d.parent) && scope.overlaps(matchPrefix(old))
+	}
+	var others []*directive
+	for _, in := range append(a.server.findAll("<location*"), a.server...) {
+		others = append(others, in.findAll("proxypass "+redirectDirectives)...)
+	}
+	if !strings.ContainsAny(url, "%#") && !slices.ContainsFunc(others, precedes) {
+		t.path = pattern
+	}
+	return t
+}
+
+var urlWithPath = regexp.MustCompile(`^(\w+://[^/{?]+)(/.*)$`)
+
+// proxyRewriteRules converts a RewriteRule with the flag P, unless a section could apply to it.
+func (a *apacheConverter) proxyRewriteRules(r *rule, t captureTarget, d *directive) []*rule {
+	m := urlWithPath.FindStringSubmatch(t.url)
+	isOther := func(e *directive) bool { return !e.matches("<proxy balancermember proxyset") }
+	if m == nil || t.path == "" ||
+		slices.ContainsFunc(a.server.findAll("<location* <proxy* <if <else*"), func(e *directive) bool { return e.containsFunc(isOther) }) {
+		return nil
+	}
+	f, host, _ := a.farmForURL(m[1], d)
+	if f == nil {
+		return nil
+	}
+	t.url, r.scope = m[2], a.server
+	rules := r.rewriteWithCaptures(t, f, d)
+	for _, r := range rules {
+		a.convertProxySettings(r, a.server, d, host)
+	}
+	return rules
+}

@@ -1,0 +1,150 @@
+package convert
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+)
+
+// captureSources convert without a difference. The requests are "HOST TARGET".
+var captureSources = map[string]struct{ text, requests string }{
+	"nginx": {
+		`daemon off; pid nginx.pid; events {} http { access_log off; absolute_redirect off;
+		server { listen 80;
+			rewrite ^/old/(\d+)/(.*)$ /new/$2/$1 permanent;
+			rewrite ^/ask/(?<id>\w+)$ http://b.test/q?id=$id redirect;
+			rewrite ^/drop/(.*)x$ /new/$1? redirect;
+			rewrite ^/gone$ /new redirect;
+			if ($host ~* ^www\.(.*)) { return 301 http://$1$request_uri; }
+			location = / { proxy_pass http://127.0.0.1:9001/v2/index.html; }
+			location ~ ^/r/(\w+)/(.*)$ { return 302 /$2/$1; }
+			location ~* ^/s/(.*)$ { return 302 /t/$1$is_args$args; }
+			location ~ ^/p/(\w+)$ { proxy_pass http://127.0.0.1:9002/x/$1.html$is_args$args; }
+			location /api/ { rewrite ^/api/(\w+)/(.*)$ /v2/$2?kind=$1 break; proxy_pass http://127.0.0.1:9003; }
+			location /app { rewrite ^/app(.*) /v3$1 break; proxy_pass http://127.0.0.1:9003; }
+			location / { proxy_pass http://127.0.0.1:9001; }
+		}
+		server { listen 80; server_name ~^(?<sub>\w+)\.sub\.test$;
+			location /go/ { return 302 http://$sub.example.org$request_uri; }
+			location / { proxy_pass http://127.0.0.1:9002/sites/$sub$request_uri; }
+		}
+		server { listen 80; server_name c.test;
+			rewrite ^/u/(\d+)$ /users/show?id=$1 last;
+			rewrite ^/a/(.*)$ /admin/x/$1 last;
+			location /users/ { proxy_pass http://127.0.0.1:9002; }
+			location /admin/ { allow 10.9.9.9; deny all; proxy_pass http://127.0.0.1:9003; }
+		} }`,
+		"a.test /,a.test /?q=1,a.test /x,a.test /old/1/a%20b?q=1,a.test /old/x/a,a.test /ask/a?q=1,a.test /ask/a,a.test /drop/ax?q," +
+			"a.test /gone?q,www.a.test /x?q,a.test /r/a/b/c?q,a.test /S/a?q,a.test /p/a?q,a.test /api/a/b%20c?q=1,a.test /api/a," +
+			"a.test /apple,a.test /app/x,x.sub.test /go/a?q,x.sub.test /a?q,c.test /u/7?q,c.test /a/b,c.test /users/",
+	},
+	"apache": {
+		`Listen 80
+		ServerName a.test
+		PidFile httpd.pid
+		ErrorLog /dev/null
+		ProxyPass /pass/ http://127.0.0.1:9001/pass/
+		RewriteEngine on
+		RewriteCond %{HTTP_HOST} ^www\.(.+)$ [NC]
+		RewriteRule ^/(.*)$ http://%1/$1 [R=301,L]
+		RewriteRule ^/old/(\d+)/(.*)$ http://b.test/new/$2/$1 [R=301,L]
+		RewriteRule ^/ask/(\w+)$ http://b.test/q?id=$1 [R,L,NC]
+		RewriteRule ^/add/(\w+)$ http://b.test/q?id=$1 [R,L,QSA]
+		RewriteRule ^/drop/(.*)$ http://b.test/new/$1 [R,L,QSD]
+		RewriteRule ^/api/(\w+)/(.*)$ http://127.0.0.1:9002/v2/$2/$1 [P]
+		RedirectMatch 301 ^/m/(.*)\.gif$ http://b.test/$1.png`,
+		"www.a.test /x/y?q,a.test /old/1/a%20b?q=1,a.test /ASK/a?q=1,a.test /add/a?q=1,a.test /add/a,a.test /drop/a?q," +
+			"a.test /api/a/b%20c?q=1,a.test /m/a/b.gif?q,a.test /pass/x",
+	},
+	"haproxy": {
+		`defaults
+		mode http
+		frontend f
+		bind :80
+		use_backend b if { path_beg /b }
+		default_backend a
+		backend a
+		http-request deny if { path_beg /api/secret }
+		http-request replace-path ^/api(/)?(.*) /\2
+		http-request set-header X-Note a
+		server a 127.0.0.1:9001
+		backend b
+		http-request replace-path /(\w+)\.gif$ /img/\1.png if { method GET }
+		server b 127.0.0.1:9002` + "\n",
+		"a.test /api,a.test /api/a%20b?q=1,a.test /apix,a.test /api/secret,a.test /x,a.test /b/c/d.gif?q,a.test /b/c",
+	},
+}
+
+func TestCapturesConvertWithoutDifference(t *testing.T) {
+	for name, source := range captureSources {
+		result, err := Convert("source", []byte(source.text), Options{Format: name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range result.Remarks {
+			if (r.Kind == NotConverted || r.Kind == Approximated) && !strings.Contains(r.Text, "absolute_redirect") {
+				t.Errorf("%s: %v", name, r)
+			}
+		}
+	}
+}
+
+func TestCapturesWithoutEquivalentFailClosed(t *testing.T) {
+	for _, text := range []string{
+		proxied(`rewrite ^/a/(.*)x /b/$1 last;`),
+		proxied(`rewrite ^/a/(.*)x /b/$1 break; return 404;`),
+		proxied(`rewrite ^/a/(.*)x http://$1/ redirect;`),
+		proxied(`rewrite ^/a/(?!b)(.*)x /b/$1 break;`),
+		server(`location ~ ^/(\w+)/ { proxy_pass http://$1/; }`),
+		server(`location ~ ^/(\w+)/ { if ($arg_a ~ (.)) { } return 301 /x/$1; }`),
+		server(`rewrite ^/a/(.*) /$1 last; location /admin/ { deny all; } location / { proxy_pass http://10.0.0.1; }`),
+		passed("RewriteEngine on\nRewriteRule ^/a/(.*)x /b/$1 [R,B]"),
+		passed("RewriteEngine on\nRewriteRule ^/a/(.*)x http://10.0.0.2/$1 [P]\n<Location /a/b>\nRequire all denied\n</Location>"),
+		frontend(`http-request replace-path ^/a(.*) \1` + "\nhttp-request deny if { path_beg /admin }"),
+	} {
+		r, err := alone("f", text)
+		if err != nil || !strings.Contains(r.TOML, "CLOSED WITH 403") || strings.Contains(r.TOML, "{path.1}\"") {
+			t.Errorf("%s\ngives %v, %+v", text, err, r)
+		}
+	}
+}
+
+func TestConvertedCapturesBehaveLikeOriginalServers(t *testing.T) {
+	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
+	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
+	for port := 9001; port <= 9003; port++ {
+		echo(t, l.Host(1), port)
+		echo(t, l.Host(4), port)
+	}
+	for name, source := range captureSources {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			result, err := Convert(dir+"/source", []byte(source.text), Options{Format: name})
+			if err != nil {
+				t.Fatal(err)
+			}
+			write(t, dir+"/source", source.text)
+			write(t, dir+"/backhand.toml", result.TOML+"[node]\nstate_dir = "+tomlString(dir))
+			command := programCommand(name, dir)
+			for _, p := range []*lab.Process{
+				l.Host(1).Start(t, command[0], append(command[1:], dir+"/source")...),
+				l.Host(4).Start(t, agent, "run", "--config", dir+"/backhand.toml"),
+			} {
+				defer func() { _ = p.Signal(syscall.SIGKILL); <-p.Done() }()
+			}
+			client := l.Host(2).HTTPClient(t)
+			ready := map[bool]string{true: "200", false: "301"}[name == "haproxy"]
+			answers(t, client, "10.58.4.1", "/x", ready)
+			answers(t, client, "10.58.4.4", "/x", ready)
+			for request := range strings.SplitSeq(source.requests, ",") {
+				request = "GET " + request + " curl"
+				if got, want := ask(client, "10.58.4.4", request), ask(client, "10.58.4.1", request); got != want {
+					t.Errorf("%s: got %q, and %s answers %q", request, got, name, want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,172 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/rewrite"
+	"backhand/proxy/internal/urlpath"
+)
+
+// The regular expressions of a route become part of its condition, so that precedence and the
+// access audit need no rules for them. They run a second time for the captures of a target.
+
+// CheckRegex validates PathRegex, HostRegex and, if it uses them, To or Redirect. With an error it
+// returns the name of the setting in the configuration file.
+func (r Route) CheckRegex() (setting string, err error) { return (&route{Route: r}).compileRegex() }
+
+// compileRegex extends r.When and sets r.template.
+func (r *route) compileRegex() (setting string, err error) {
+	var patterns rewrite.Patterns
+	r.ownCondition = r.When
+	if patterns.Path, err = r.requireMatch("path", r.PathRegex); err != nil {
+		return "path_regex", err
+	}
+	if patterns.Host, err = r.requireMatch("host", r.HostRegex); err != nil {
+		return "host_regex", err
+	}
+	switch {
+	case r.To != "" && r.isTemplate(r.To):
+		r.template, err = rewrite.ParsePath(r.To, patterns)
+		return "to", err
+	case r.Redirect != "" && r.Redirect != RedirectHTTPS && r.isTemplate(r.Redirect):
+		r.template, err = rewrite.ParseRedirect(r.Redirect, patterns)
+		return "redirect", err
+	}
+	return "", nil
+}
+
+// isTemplate reports whether package rewrite expands the route's target.
+func (r *route) isTemplate(target string) bool {
+	return r.PathRegex != "" || strings.Contains(target, "{host.") || strings.Contains(target, "{path.")
+}
+
+// requireMatch compiles a pattern and adds it to the route's condition. It returns nil for "".
+func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
+	if pattern == "" {
+		return nil, nil
+	}
+	re, err := regexp.Compile(pattern)
+	if err != nil {
+		return nil, fmt.Errorf("%w: use RE2 syntax, which has no lookaround or backreferences", err)
+	}
+	if strings.ContainsAny(pattern, "`\r\n") {
+		return nil, errors.New("write a backquote as \\x60, and remove line breaks")
+	}
+	condition := operand + " matches `" + pattern + "`"
+	if r.When != "" {
+		condition += " && (" + r.When + "\n)" // it may end with a comment
+	}
+	r.When = condition
+	return re, CheckWhen(condition)
+}
+
+// expandTemplate returns the target of a route that has a template.
+func (x *exchange) expandTemplate(r *route) (rewrite.URL, error) {
+	path := x.path
+	u, err := r.template.Expand(&rewrite.Request{
+		Scheme: x.scheme(), Port: headers.PortOrDefault(x.clientAuthority(), x.scheme()), Host: x.host, Path: &path,
+		Rest: urlpath.AfterSegments(path.Raw, strings.Count(r.prefix, "/")), Query: headers.UnsafeString(x.req.Query),
+	})
+	switch {
+	case errors.Is(err, rewrite.ErrHost):
+		return u, failure.MalformedRequest("host")
+	case err != nil:
+		return u, failure.NewAmbiguousPath(urlpath.PartEscapingRoot(path.Raw), err.Error())
+	}
+	return u, nil
+}
+
+// rewriteByTemplate sets the path and query for members, and applies the access rules of that path.
+func (x *exchange) rewriteByTemplate() error {
+	u, err := x.expandTemplate(x.route)
+	if err != nil {
+		return err
+	}
+	x.rewriteBuf = append(append(x.rewriteBuf[:0], u.Path...), u.Query...)
+	x.rewrittenPath, x.rewrittenQuery = x.rewriteBuf[:len(u.Path):len(u.Path)], x.rewriteBuf[len(u.Path):]
+	// The member's agent would serve its status page.
+	if isStatus, err := x.site.matchStatusPath(new(urlpath.Parse(u.Path))); isStatus || err != nil {
+		return failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
+	}
+	guards, err := x.targetGuards()
+	counted := slices.Collect(x.accessRoutes.inEffect(hasRate))
+	for _, access := range guards {
+		if err == nil {
+			err = x.checkAccessRules(access, 0, counted)
+		}
+		counted = slices.AppendSeq(counted, access.inEffect(hasRate))
+	}
+	return err
+}
+
+// targetKey is a directory on the members of a farm.
+type targetKey struct{ farm, dir string }
+
+// indexTargets returns the routes that rewrite paths to a directory other than the root. It returns
+// nil if no route needs that for targetGuards.
+func indexTargets(routes []*route) map[targetKey][]*route {
+	if !slices.ContainsFunc(routes, func(r *route) bool { return r.template != nil && r.Farm != "" }) {
+		return nil
+	}
+	byTarget := map[targetKey][]*route{}
+	for _, r := range routes {
+		if key := (targetKey{r.Farm, urlpath.Normalize(r.to)}); r.to != "" {
+			byTarget[key] = append(byTarget[key], r)
+		}
+	}
+	return byTarget
+}
+
+// targetGuards returns the access rules of each other way in which a client of this host and port
+// can reach the rewritten path on the same farm.
+func (x *exchange) targetGuards() (guards []matchedRoutes, _ error) {
+	rs, own := x.site.Routes, x.routes.terminal()
+	if own == nil || own.template == nil || x.rewrittenPath == nil || own.Inherit == InheritNothing {
+		return nil, nil
+	}
+	s := x.newRouteSearch()
+	if s.req != nil {
+		query := strings.TrimPrefix(string(x.rewrittenQuery), "?")
+		s.req.Query, x.conditionReq.RawQuery = query, query
+	}
+	target := urlpath.Parse(string(x.rewrittenPath))
+	type publicPath struct {
+		urlpath.Path
+		via *route // rewrites it to the target; nil for the target itself
+	}
+	paths := []publicPath{{Path: target}}
+	plain := urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(target.Raw))
+	for _, dir := range append(parentPrefixes(plain), plain) {
+		for _, r := range rs.byTarget[targetKey{own.Farm, dir}] {
+			switch {
+			case r == own || !r.listensOn(s.port) || !r.matchesHost(s.host):
+			case r.template == nil:
+				paths = append(paths, publicPath{urlpath.Parse(r.prefix + plain[len(dir):]), r})
+			case len(r.to) > len(own.to): // the captures chose its directory
+				guards = append(guards, matchedRoutes{r})
+			}
+		}
+	}
+	for _, path := range paths {
+		// A route that responds itself or leads elsewhere must not hide the rules behind it.
+		s.skip = func(r *route) bool {
+			leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
+			return r != path.via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
+		}
+		found, err := rs.findRoute(nil, s, &path.Path)
+		if err != nil {
+			return nil, err
+		}
+		routing, access := found.split()
+		if r := routing.terminal(); r == nil || r.Farm == "" || r.Farm == own.Farm {
+			guards = append(guards, access)
+		}
+	}
+	return guards, nil
+}

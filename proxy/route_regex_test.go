@@ -1,0 +1,90 @@
+package proxy
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withHop(l.ruledSite(
+			Route{PathRegex: `^/a/(.*)$`, Farm: "web", To: "/a/x/{path.1}?v={path.1}&{query}"},
+			Route{PathRegex: `^/any/(.*)$`, Farm: "web", To: "/{path.1}"},
+			Route{PathRegex: `^/$`, Farm: "web", To: "/index.html"},
+			Route{PathRegex: `^/old/(\d+)$`, Redirect: "/new/{path.1}", Answer: 301},
+			Route{Path: "/a/chain", Chain: l.chain(), Rules: Rules{Inherit: InheritAccess}},
+		), func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Location", "/a/x/y")
+			_, _ = io.WriteString(w, r.RequestURI)
+		})
+		for target, want := range map[string]string{
+			"/a/b&c%20d?q=1": "/a/x/b&c%20d?v=b%26c%20d&q=1", "/?q": "/index.html?q", "/a/chain": "/a/x/chain?v=chain",
+		} {
+			if got := l.get(target); got.body != want || got.Header.Get("Location") != "/a/x/y" {
+				t.Errorf("%s: the member got %q and redirects to %q, want %q", target, got.body, got.Header.Get("Location"), want)
+			}
+		}
+		if got := l.get("/old/7?q"); got.StatusCode != 301 || got.Header.Get("Location") != "/new/7?q" {
+			t.Errorf("got %d to %q", got.StatusCode, got.Header.Get("Location"))
+		}
+		for target, want := range map[string]int{"/old/x": 404, "/any/backhand/": 403, "/any/a%2F..%2Fb": 400} {
+			if got := l.get(target).StatusCode; got != want {
+				t.Errorf("%s: got %d, want %d", target, got, want)
+			}
+		}
+	})
+}
+
+func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		office := Rules{Allow: networks("203.0.113.0/28")}
+		front := l.withHop(l.ruledSite(
+			Route{Farm: "web"},
+			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
+			Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: Rules{Inherit: InheritNothing}},
+			Route{Path: "/admin", Rules: office},
+			Route{Path: "/admin/old", Redirect: "/"},
+			Route{Path: "/admin/logo", Farm: "web", To: "/logo"},
+			Route{Path: "/other", Farm: "other", Rules: office},
+			Route{Path: "/staff", Farm: "web", To: "/internal", Rules: office},
+			Route{PathRegex: `^/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: office},
+			Route{Files: []string{"*.sql"}, Answer: 403},
+			Route{When: `query("do") == "delete"`, Answer: 403},
+			Route{Path: "/once", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
+			Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
+		), named("web"))
+		for target, want := range map[string]int{
+			"/x/a": 200, "/x/other": 200, "/open/admin": 200, "/do/view": 200, "/once/a": 200,
+			"/x/admin/a": 403, "/x/%61dmin;v": 403, "/x/internal/a": 403, "/x/internal%2Fa": 403,
+			"/x/admin/old": 403, "/x/admin/logo": 403, "/x/logo": 200,
+			"/x/reports/a": 403, "/x/a.sql": 403, "/do/delete": 403, "/x/admin%2Fa": 400,
+		} {
+			if got := l.get(target).StatusCode; got != want {
+				t.Errorf("%s: got %d, want %d", target, got, want)
+			}
+		}
+		if got := l.secure("203.0.113.1", "/x/admin").StatusCode; got != 200 {
+			t.Errorf("the office got %d", got)
+		}
+		e := front.Explain(Question{Host: "a", Target: "/x/admin?q"})
+		if e.To != "/admin?q" || !slices.Contains(e.Rules, Met{"path_regex", `^/x/(.*)`, "route /"}) ||
+			!slices.ContainsFunc(e.Rules, func(m Met) bool { return m.Key == "allow" && strings.Contains(m.From, "/admin") }) {
+			t.Errorf("explained as %s with %v", e.To, e.Rules)
+		}
+	})
+}
+
+func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
+	chain := anyChain(t)
+	s := siteWith(t, false,
+		Route{Path: "/admin", Farm: "web", Chain: chain, Rules: Rules{Allow: networks("10.0.0.0/8")}},
+		Route{Path: "/admin", PathRegex: `\.css$`, Farm: "web", Chain: chain, To: "/static{path}"})
+	if got := s.Bypasses(); len(got) != 1 || got[0].By != 1 {
+		t.Errorf("got %+v, want a bypass by the second route", got)
+	}
+}
