@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -145,11 +146,13 @@ func (a *Agent) probeMember(ctx context.Context, m *node.Member) error {
 			reach = f.Reach
 		}
 	}
-	network, addr := "tcp", m.HostPort()
+	server := *m.URL
+	server.Host = cmp.Or(m.Replica().Addr, server.Host)
+	network, addr := "tcp", node.HostPort(&server)
 	if file, isSocket := node.SocketPath(addr); isSocket {
 		network, addr = "unix", file
 	}
-	conn, err := healthCheckDialer(reach, m.URL, a.dnsCache)(ctx, network, addr)
+	conn, err := healthCheckDialer(reach, &server, a.dnsCache)(ctx, network, addr)
 	if err == nil {
 		_ = conn.Close()
 	}

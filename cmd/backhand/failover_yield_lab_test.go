@@ -48,24 +48,32 @@ func (b *twoBalancers) cutPrivateNetwork(i int) {
 
 func holderWithoutMembersYields(t *testing.T) {
 	b := newBalancersWithPrivateNetwork(t, sharedV4, sharedV6)
-	b.cutPrivateNetwork(1)
+	b.blockMembers(1)
 	b.heldBy(2, sharedV4)
 	b.heldBy(2, sharedV6)
+	b.do(1, "nft", "delete table inet block")
+	b.lists(2, "holder: host2; standby: host1")
 
-	t.Log("neither can serve: host 1 keeps probing, but the addresses stay")
+	t.Log("the holder loses its beats as well")
 	b.cutPrivateNetwork(2)
-	probes := func() int { return strings.Count(b.do(2, "nft", "list", "set", "arp", "count", "enough"), "0.0.0.0") }
-	b.do(2, "nft", "add table arp count; add set arp count enough { type ipv4_addr; flags dynamic; };"+
+	b.heldBy(1, sharedV4)
+	b.heldBy(1, sharedV6)
+
+	t.Log("neither can serve: host 2 keeps probing, but the addresses stay")
+	releases := strings.Count(b.keepers[1].Output(), "released")
+	b.cutPrivateNetwork(1)
+	probes := func() int { return strings.Count(b.do(1, "nft", "list", "set", "arp", "count", "enough"), "0.0.0.0") }
+	b.do(1, "nft", "add table arp count; add set arp count enough { type ipv4_addr; flags dynamic; };"+
 		"add chain arp count in { type filter hook input priority 0; };"+
 		"add rule arp count in arp saddr ip 0.0.0.0 arp daddr ether ff:ff:ff:ff:ff:ff "+
 		"numgen inc mod 1000 >= 7 add @enough { arp saddr ip }")
 	lab.Eventually(t, time.Minute, func() error {
 		if probes() == 0 {
-			return errors.New("host 1 has sent too few probes of a host that cannot serve")
+			return errors.New("host 2 has sent too few probes of a host that cannot serve")
 		}
 		return nil
 	})
-	if out := b.keepers[2].Output(); strings.Contains(out, "released") {
+	if out := b.keepers[1].Output(); strings.Count(out, "released") > releases {
 		t.Errorf("an address moved:\n%s", out)
 	}
 }
