@@ -1,0 +1,18 @@
+# One load balancer in front of three replicas. See contrib/docs/containers.md.
+services:
+  backhand:
+    image: backhand
+    ports: ["80:8080"]
+    volumes:
+      - ./backhand.toml:/etc/backhand/backhand.toml:ro
+      - state:/var/lib/backhand
+    stop_grace_period: 35s # longer than proxy.drain
+    restart: unless-stopped
+
+  app:
+    image: nginx:stable # replace with your application
+    deploy:
+      replicas: 3
+
+volumes:
+  state:
