@@ -83,6 +83,11 @@ type clientConn struct {
 	retired       atomic.Bool       // close it when its last stream ends
 	hostGone      atomic.Bool       // see pool.Pool.Watch
 	resolvedAddr  pool.ResolvedAddr // guarded by client.mu
+
+	// net/http's idle timer also runs while it waits for SETTINGS, and is lost if it fires during a
+	// reservation that is then released.
+	idleTimeout time.Duration
+	idleTimer   *time.Timer // nil for a single-use connection
 }
 
 // pendingDial is a dial that waiting requests share. It continues if they give up.
@@ -163,6 +168,7 @@ func (h *Client) dialShared(ctx context.Context, s *pool.Settings, d *pendingDia
 	h.mu.Lock()
 	h.dialing, d.err = nil, err
 	if err == nil {
+		c.idleTimeout, c.idleTimer = s.IdleTimeout, time.AfterFunc(s.IdleTimeout, c.closeIfIdle)
 		h.conns = append(h.conns, c)
 	}
 	h.mu.Unlock()
@@ -182,11 +188,9 @@ func (h *Client) dial(ctx context.Context, s *pool.Settings, w *pool.ConnRequest
 	settled := newSettingsConn(nc)
 	stop := context.AfterFunc(limited, func() { _ = nc.Close() })
 	defer stop()
-	// Each connection has its own Transport, because the idle timeout comes from the pool.
 	t := &http.Transport{
 		DialContext:            func(context.Context, string, string) (net.Conn, error) { return settled, nil },
 		DisableCompression:     true,
-		IdleConnTimeout:        s.IdleTimeout,
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		Protocols:              new(http.Protocols),
 		HTTP2: &http.HTTP2Config{
@@ -296,7 +300,19 @@ func (c *clientConn) reservedStream() *Stream {
 }
 
 func (c *clientConn) streamEnded() {
-	if c.activeStreams.Add(-1) == 0 && c.retired.Load() {
+	switch {
+	case c.activeStreams.Add(-1) > 0:
+	case c.retired.Load():
+		_ = c.Close()
+	default:
+		c.idleTimer.Reset(c.idleTimeout)
+	}
+}
+
+func (c *clientConn) closeIfIdle() {
+	c.client.mu.Lock() // excludes new streams
+	defer c.client.mu.Unlock()
+	if c.activeStreams.Load() == 0 {
 		_ = c.Close()
 	}
 }
