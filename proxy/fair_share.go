@@ -26,14 +26,14 @@ func (x *exchange) clientKey() uint64 { return uint64(rate.KeyOf(x.client.Client
 // holdConn counts the attempt's connection toward its client's share, if the member has a limit.
 func (at *attempt) holdConn() {
 	if at.reach.Conns > 0 {
-		at.conn.Hold(at.x.clientKey(), at.x)
+		at.conn.Hold(at.x.clientKey(), at.x.outcome.Farm, at.x)
 	}
 }
 
 // holdConnToAgent does the same for a long response from another agent; see reclaimAtAgent.
 func (at *attempt) holdConnToAgent() {
 	if res := at.x.res; at.toAgent && (res.Framing != h1.FramingLength || res.Length > bulkReadSize) {
-		at.conn.Hold(at.x.clientKey(), at.x)
+		at.conn.Hold(at.x.clientKey(), at.x.outcome.Farm, at.x)
 	}
 }
 
@@ -54,9 +54,7 @@ func (at *attempt) reclaimAtAgent() {
 	if err != nil || limit <= 0 || x.unreached.reclaimed {
 		return
 	}
-	farm := x.outcome.Farm
-	sameFarm := func(h pool.Holder) bool { return h.(*exchange).outcome.Farm == farm }
-	if at.pool().ReclaimRemote(x.clientKey(), limit, sameFarm) {
+	if at.pool().ReclaimRemote(x.clientKey(), x.outcome.Farm, limit) {
 		x.unreached.reclaimed, x.busyMembers = true, append(x.busyMembers, at.member)
 	}
 }
@@ -104,11 +102,17 @@ func (x *exchange) StalledFor(now time.Time) time.Duration {
 	return d
 }
 
-// Evict aborts the request as if its client had disconnected.
+// Evict ends a stalled upload with 408, which a front does not count against this member, and a
+// stalled download as if its client had disconnected.
 func (x *exchange) Evict() {
 	// Not here, where the pool is locked and must not wait for the log.
 	go x.h.logLimited(slog.LevelWarn, "aborted a stalled request to free a member connection for another client",
 		"client", x.client.Client.String(), "setting", "connections")
+	if x.timeouts.clientRead.since.Load() != 0 || x.hop != nil {
+		x.timeouts.uploadEvicted.Store(true)
+		x.downstream.setBodyDeadline(socket.LongAgo)
+		return
+	}
 	if x.isHTTP2 {
 		x.h2.stream.Interrupt()
 		return

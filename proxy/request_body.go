@@ -400,7 +400,10 @@ func (p *bodyPump) read(space []byte) []byte {
 	}
 	p.readingClient.Store(true)
 	now := p.recordProgress()
-	p.x.timeouts.clientRead.set(!p.isDuplex.Load(), now)
+	p.x.timeouts.clientRead.set(true, now)
+	if p.isDuplex.Load() { // checked second, because startDuplex may run at any time
+		p.x.timeouts.clientRead.set(false, now)
+	}
 	n, err := p.readClient(space, now)
 	p.x.timeouts.clientRead.set(false, now)
 	p.readingClient.Store(false)
@@ -420,19 +423,21 @@ func (p *bodyPump) read(space []byte) []byte {
 func (p *bodyPump) readClient(space []byte, now time.Time) (n int, err error) {
 	for {
 		p.x.downstream.setBodyDeadline(now.Add(p.x.site.ClientIdle))
-		if p.stopped.Load() {
-			p.x.downstream.setBodyDeadline(socket.LongAgo) // stopPump may have set it just before
+		if p.isInterrupted() {
+			p.x.downstream.setBodyDeadline(socket.LongAgo) // it may have been set just before
 		}
 		n, err = p.x.downstream.readBody(space)
 		if n > 0 {
 			p.recordProgress()
 		}
-		if n > 0 || !socket.TimedOut(err) || p.stopped.Load() || !p.isDuplex.Load() {
+		if n > 0 || !socket.TimedOut(err) || p.isInterrupted() || !p.isDuplex.Load() {
 			return n, err
 		}
 		now = p.x.h.cfg.Now()
 	}
 }
+
+func (p *bodyPump) isInterrupted() bool { return p.stopped.Load() || p.x.timeouts.uploadEvicted.Load() }
 
 // writeTimeout returns how long the member may take to read each 64 KiB: as long as for a response.
 func (p *bodyPump) writeTimeout() time.Duration {

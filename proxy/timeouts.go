@@ -40,6 +40,7 @@ type timeoutState struct {
 	waker waker
 
 	clientRead, clientWrite clientWait
+	uploadEvicted           atomic.Bool // see exchange.Evict
 }
 
 // waker interrupts a waiting exchange from another goroutine.

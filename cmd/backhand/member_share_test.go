@@ -149,7 +149,6 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 	member.sees(status.Up, front)
 
 	var all sync.WaitGroup
-	defer all.Wait()
 	for _, s := range scenarios {
 		all.Go(func() { // they mostly wait
 			t.Run(s.name, func(t *testing.T) {
@@ -176,5 +175,13 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 				}
 			})
 		})
+	}
+	all.Wait()
+	for _, h := range []*installed{front, member} {
+		for line := range strings.Lines(h.get(h.url + "/backhand/metrics")) {
+			if strings.HasPrefix(line, "backhand_member_failures_total") && !strings.HasSuffix(line, " 0\n") {
+				t.Errorf("%s blames a member for its client: %s", h.name, line)
+			}
+		}
 	}
 }

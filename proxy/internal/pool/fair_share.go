@@ -35,6 +35,7 @@ type Holder interface {
 type hold struct {
 	holder  Holder // nil if the connection is not in shareState.held
 	client  uint64
+	farm    string
 	index   int // in shareState.held
 	evicted bool
 }
@@ -52,8 +53,9 @@ type clientShare struct {
 	evictedAt time.Time // when it last lost a connection
 }
 
-// Hold records that a client's request uses the connection, until it is released or dropped.
-func (c *Conn) Hold(client uint64, h Holder) {
+// Hold records that a client's request for a farm uses the connection, until it is released or
+// dropped.
+func (c *Conn) Hold(client uint64, farm string, h Holder) {
 	p, s := c.pool, &c.pool.shares
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +65,7 @@ func (c *Conn) Hold(client uint64, h Holder) {
 	if s.clients == nil {
 		s.clients = map[uint64]clientShare{}
 	}
-	c.hold, s.held = hold{holder: h, client: client, index: len(s.held)}, append(s.held, c)
+	c.hold, s.held = hold{holder: h, client: client, farm: farm, index: len(s.held)}, append(s.held, c)
 	share := s.clients[client]
 	share.conns++
 	s.clients[client] = share
@@ -145,29 +147,29 @@ func (p *Pool) evictStalled(now time.Time) {
 		}
 	}
 	if wanted > 0 {
-		victims := p.findVictims(now, p.fairShare(), nil)
+		victims := p.findVictims(now, p.fairShare(), "")
 		p.evict(victims[:min(wanted, len(victims))], now)
 	}
 }
 
 // ReclaimRemote is for a pool of connections to another agent, which has refused a request of the
 // client because its own pool of limit connections was full. That agent cannot tell stalled clients
-// from slow ones, so this one does. competes selects the requests that use the same remote pool.
+// from slow ones, so this one does. Only requests for the same farm use that pool.
 //
 // ReclaimRemote reports whether it will free a connection. It does so after a short delay, so that
 // the caller can send the request again and be waiting for it.
-func (p *Pool) ReclaimRemote(client uint64, limit int, competes func(Holder) bool) bool {
+func (p *Pool) ReclaimRemote(client uint64, farm string, limit int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	share := fairShareOf(limit)
-	if p.shares.clients[client].conns >= share || len(p.findVictims(p.set.Config.Now(), share, competes)) == 0 {
+	if p.shares.clients[client].conns >= share || len(p.findVictims(p.set.Config.Now(), share, farm)) == 0 {
 		return false
 	}
 	time.AfterFunc(reclaimInterval, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		now := p.set.Config.Now()
-		victims := p.findVictims(now, share, competes)
+		victims := p.findVictims(now, share, farm)
 		p.evict(victims[:min(1, len(victims))], now)
 	})
 	return true
@@ -179,12 +181,12 @@ type stall struct {
 }
 
 // findVictims returns the connections on which clients have stalled beyond their share, longest
-// stall first. competes may be nil. p.mu must be held.
-func (p *Pool) findVictims(now time.Time, share int, competes func(Holder) bool) (stalls []stall) {
+// stall first. The farm "" selects all. p.mu must be held.
+func (p *Pool) findVictims(now time.Time, share int, farm string) (stalls []stall) {
 	perClient := map[uint64]int{}
 	for _, c := range p.shares.held {
 		client := p.shares.clients[c.hold.client]
-		if c.hold.evicted || client.conns <= share || competes != nil && !competes(c.hold.holder) {
+		if c.hold.evicted || client.conns <= share || farm != "" && c.hold.farm != farm {
 			continue
 		}
 		timeout := stallTimeout

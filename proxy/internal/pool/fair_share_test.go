@@ -36,7 +36,7 @@ func (l *poolLab) request(client uint64, n int, stalls bool) (all []*testHolder)
 			if c, err := p.Open(l.t.Context(), ConnRequest{Client: client}, l.tell); err == nil {
 				h.since = time.Now()
 				h.conn.Store(c)
-				c.Hold(client, h)
+				c.Hold(client, "web", h)
 			}
 		}()
 		synctest.Wait()
@@ -133,7 +133,7 @@ func TestHoldDoesNotAllocate(t *testing.T) {
 		allocs := testing.AllocsPerRun(100, func() {
 			client++
 			c := p.TakeIdle(time.Now(), "")
-			c.Hold(client, h)
+			c.Hold(client, "web", h)
 			c.Release(time.Now())
 		})
 		if allocs != 0 || len(p.shares.held)+len(p.shares.clients) != 0 {
@@ -145,15 +145,14 @@ func TestHoldDoesNotAllocate(t *testing.T) {
 func TestReclaimRemote(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		stalled, p := l.request(1, 4, true), l.pool()
-		all, none := func(Holder) bool { return true }, func(Holder) bool { return false }
-		if p.ReclaimRemote(2, 4, all) {
+		if p.ReclaimRemote(2, "web", 4) {
 			t.Error("reclaimed before the stall timeout")
 		}
 		time.Sleep(stallTimeout)
-		if p.ReclaimRemote(1, 4, all) || p.ReclaimRemote(2, 16, all) || p.ReclaimRemote(2, 4, none) {
+		if p.ReclaimRemote(1, "web", 4) || p.ReclaimRemote(2, "web", 16) || p.ReclaimRemote(2, "other", 4) {
 			t.Error("reclaimed for the same client, within its share, or for another farm")
 		}
-		if !p.ReclaimRemote(2, 4, all) {
+		if !p.ReclaimRemote(2, "web", 4) {
 			t.Error("not reclaimed")
 		}
 		for want := range 2 {
