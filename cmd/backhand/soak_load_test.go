@@ -1,0 +1,267 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/coder/websocket"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+)
+
+// soakLoad is the clients of TestSoak. No operation may fail unless its client aborts it.
+type soakLoad struct {
+	t                  *testing.T
+	plainAddr, tlsAddr string
+	roots              *x509.CertPool
+	operations, failed atomic.Int64
+}
+
+// soakClient repeats an operation. Clients with the same transport share connections, so that
+// aborted requests run beside those that must succeed.
+type soakClient struct {
+	transport string
+	operate   func(s *soakSession, ctx context.Context, id string) error
+}
+
+var soakClients = []soakClient{
+	{"HTTP/1.1", (*soakSession).request},
+	{"HTTP/1.1", (*soakSession).abortRequest},
+	{"HTTP/1.1", (*soakSession).useWebSocket},
+	{"HTTP/1.1 without keep-alive", (*soakSession).request},
+	{"HTTP/1.1 with TLS", (*soakSession).request},
+	{"HTTP/1.1 with TLS", (*soakSession).useWebSocket},
+	{"HTTP/2", (*soakSession).request},
+	{"HTTP/2", (*soakSession).abortRequest},
+	{"HTTP/2 with TLS", (*soakSession).request},
+	{"HTTP/2 with TLS", (*soakSession).request},
+	{"HTTP/2 with TLS", (*soakSession).abortRequest},
+	{"gRPC", (*soakSession).call},
+	{"gRPC", (*soakSession).call},
+}
+
+// soakSession is the state of one client during a round.
+type soakSession struct {
+	url    string
+	http   *http.Client
+	grpc   *grpc.ClientConn
+	socket *websocket.Conn // nil between WebSockets
+}
+
+// connect returns a session for each transport. Their HTTP connections last until ctx ends.
+func (l *soakLoad) connect(ctx context.Context) map[string]soakSession {
+	overHTTP := func(http2, secure, keepAlive bool) soakSession {
+		tr := &http.Transport{Protocols: new(http.Protocols), DisableKeepAlives: !keepAlive, DisableCompression: true}
+		tr.DialContext = func(_ context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			forget := context.AfterFunc(ctx, func() { _ = conn.Close() })
+			return hookedConn{conn, func() { forget() }}, nil
+		}
+		tr.TLSClientConfig = &tls.Config{RootCAs: l.roots, ServerName: "example.com"}
+		tr.Protocols.SetHTTP1(!http2)
+		tr.Protocols.SetHTTP2(http2)
+		tr.Protocols.SetUnencryptedHTTP2(http2)
+		if secure {
+			return soakSession{url: "https://" + l.tlsAddr, http: &http.Client{Transport: tr}}
+		}
+		return soakSession{url: "http://" + l.plainAddr, http: &http.Client{Transport: tr}}
+	}
+	rpc, err := grpc.NewClient(l.plainAddr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithAuthority("grpc.test"), grpc.WithDefaultCallOptions(grpc.ForceCodec(bytesCodec{})))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return map[string]soakSession{
+		"HTTP/1.1":                    overHTTP(false, false, true),
+		"HTTP/1.1 without keep-alive": overHTTP(false, false, false),
+		"HTTP/1.1 with TLS":           overHTTP(false, true, true),
+		"HTTP/2":                      overHTTP(true, false, true),
+		"HTTP/2 with TLS":             overHTTP(true, true, true),
+		"gRPC":                        {grpc: rpc},
+	}
+}
+
+// minSoakOperations is how much each client does per round, however busy the machine is.
+const minSoakOperations = 10
+
+// start starts the clients. stop waits for them and closes their connections.
+func (l *soakLoad) start() (stop func()) {
+	var wg sync.WaitGroup
+	var stopped atomic.Bool
+	round, endRound := context.WithCancel(context.Background())
+	sessions := l.connect(round)
+	for _, client := range soakClients {
+		wg.Go(func() {
+			s, tick := sessions[client.transport], time.Tick(time.Second/time.Duration(*soakRate))
+			defer s.closeWebSocket()
+			for n := 0; (n < minSoakOperations || !stopped.Load()) && l.failed.Load() < 10; n++ {
+				<-tick
+				id := fmt.Sprint("id", l.operations.Add(1))
+				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+				if err := client.operate(&s, ctx, id); err != nil {
+					l.failed.Add(1)
+					l.t.Errorf("%s: %s over %s: %v", time.Now().Format(time.StampMilli), id, client.transport, err)
+				}
+				cancel()
+			}
+		})
+	}
+	return sync.OnceFunc(func() {
+		stopped.Store(true)
+		wg.Wait()
+		endRound()
+		_ = sessions["gRPC"].grpc.Close()
+	})
+}
+
+func (s *soakSession) request(ctx context.Context, id string) error {
+	return s.exchange(ctx, id, abortNever)
+}
+
+func (s *soakSession) abortRequest(ctx context.Context, id string) error {
+	return s.exchange(ctx, id, abortAnytime+rand.N(abortPoint(3)))
+}
+
+// abortPoint says when a client gives up.
+type abortPoint int
+
+const (
+	abortNever abortPoint = iota
+	abortAnytime
+	abortUpload   // halfway
+	abortDownload // after the first bytes
+)
+
+// exchange sends a random kind of request to a random farm. Even if the client aborts, all that it
+// has received must be right.
+func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint) error {
+	r := chaosResult{kind: &chaosKinds[rand.N(len(chaosKinds))], id: id}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var sent []byte
+	if r.kind.body > 0 {
+		sent = chaosBody(id, r.kind.body)
+	}
+	req, err := http.NewRequestWithContext(ctx, r.kind.method, s.url+r.target(), bytes.NewReader(sent))
+	if err != nil {
+		return err
+	}
+	req.Host = []string{"h1.test", "h2c.test"}[rand.N(2)]
+	req.Header.Set("X-Id", id)
+	if r.kind.chunked {
+		req.ContentLength = -1
+	}
+	switch {
+	case abort == abortUpload && sent != nil:
+		req.GetBody = nil
+		req.Body = io.NopCloser(io.MultiReader(bytes.NewReader(sent[:len(sent)/2]), iotest.ErrReader(context.Canceled)))
+	case abort == abortUpload, abort == abortAnytime:
+		defer time.AfterFunc(rand.N(3*time.Millisecond), cancel).Stop()
+	}
+	fail := func(problem any) error {
+		return fmt.Errorf("%s to %s, abort point %d: %v", r.kind.name, req.Host, abort, problem)
+	}
+	res, err := s.http.Do(req)
+	if err != nil {
+		if abort == abortNever || abort == abortDownload {
+			return fail(err)
+		}
+		return nil
+	}
+	defer res.Body.Close()
+	body := io.Reader(res.Body)
+	if abort == abortDownload {
+		body = io.MultiReader(io.LimitReader(body, 1000), iotest.ErrReader(context.Canceled))
+	}
+	got, err := io.ReadAll(body)
+	switch r.err = err; {
+	case res.StatusCode != http.StatusOK:
+		return fail(fmt.Sprintf("%s: %s", res.Status, got))
+	case err != nil && abort == abortNever:
+		return fail(err)
+	case !bytes.HasPrefix(chaosBody(id, len(got)), got):
+		return fail(fmt.Sprintf("the body belongs to another request, or is corrupt: it begins with %.60q", got))
+	}
+	if wrong := new(chaosClient).check(&r, res, sent, got); wrong != "" {
+		return fail(wrong)
+	}
+	return nil
+}
+
+// useWebSocket exchanges one message. A WebSocket lasts for about twenty, and so across reloads and
+// upgrades.
+func (s *soakSession) useWebSocket(ctx context.Context, id string) (err error) {
+	if s.socket == nil {
+		if s.socket, _, err = websocket.Dial(ctx, s.url+"/chunks", &websocket.DialOptions{HTTPClient: s.http, Host: "h1.test"}); err != nil {
+			return err
+		}
+	}
+	sent, got := chaosBody(id, rand.N(30_000)), []byte(nil)
+	if err = s.socket.Write(ctx, websocket.MessageBinary, sent); err == nil {
+		_, got, err = s.socket.Read(ctx)
+	}
+	if err != nil || !bytes.Equal(got, sent) {
+		s.closeWebSocket()
+		return fmt.Errorf("the WebSocket returned %.60q, %v", got, err)
+	}
+	switch rand.N(40) {
+	case 0:
+		err = s.socket.Close(websocket.StatusNormalClosure, "")
+		s.socket = nil
+	case 1:
+		s.closeWebSocket()
+	}
+	return err
+}
+
+// closeWebSocket aborts the WebSocket, if there is one.
+func (s *soakSession) closeWebSocket() {
+	if s.socket != nil {
+		_ = s.socket.CloseNow()
+		s.socket = nil
+	}
+}
+
+// call makes a gRPC call with up to three messages in each direction. It cancels one call in four.
+func (s *soakSession) call(ctx context.Context, id string) error {
+	stream, err := s.grpc.NewStream(metadata.AppendToOutgoingContext(ctx, "x-id", id),
+		&grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/soak.Echo/Stream")
+	if err != nil {
+		return err
+	}
+	var got []byte
+	for i := range 1 + rand.N(3) {
+		sent := chaosBody(fmt.Sprint(id, ".", i), rand.N(1<<rand.N(18)))
+		if err := errors.Join(stream.SendMsg(&sent), stream.RecvMsg(&got)); err != nil || !bytes.Equal(got, sent) {
+			return fmt.Errorf("message %d returned %.60q, %v", i, got, err)
+		}
+	}
+	if rand.N(4) == 0 {
+		return nil // the caller cancels ctx
+	}
+	_ = stream.CloseSend()
+	if err := stream.RecvMsg(&got); err != io.EOF || !slices.Equal(stream.Trailer()["x-id"], []string{id}) {
+		return fmt.Errorf("the call ended with %v and trailers %v", err, stream.Trailer())
+	}
+	return nil
+}
