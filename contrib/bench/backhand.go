@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	cryptorand "crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -61,6 +63,15 @@ func (b *bench) backhandSubject(r row) (subject, error) {
 	if r.twoHops {
 		if err := b.configureTwoHops(&v); err != nil {
 			return subject{}, err
+		}
+		if r.keys {
+			v.KeyFile = filepath.Join(v.Run, "keys")
+			key := make([]byte, 32)
+			_, _ = cryptorand.Read(key) // never fails
+			line := "1 " + base64.StdEncoding.EncodeToString(key) + "\n"
+			if err := os.WriteFile(v.KeyFile, []byte(line), 0o600); err != nil {
+				return subject{}, err
+			}
 		}
 		names = []string{"hop-member.toml", "hop-front.toml"}
 	}

@@ -107,7 +107,7 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 		}
 	}
 	is := func(key string) func(row) bool { return func(r row) bool { return r.key == key } }
-	if slices.ContainsFunc(opt.rows, is("hop")) && !slices.ContainsFunc(opt.rows, is(oneHopRow)) {
+	if slices.ContainsFunc(opt.rows, func(r row) bool { return r.twoHops }) && !slices.ContainsFunc(opt.rows, is(oneHopRow)) {
 		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: select both", oneHopRow))
 	}
 	if opt.reps < 1 || opt.reps > 100 {

@@ -76,7 +76,8 @@ type templateData struct {
 
 	ExtraRoutes []string // backhand only
 
-	Cluster, Group, MemberAddr string // two-hop row only
+	Cluster, Group, MemberAddr string // two-hop rows only
+	KeyFile                    string // the same; "" disables keys
 }
 
 // renderConfig writes the named template of conf/ to v.Run and returns the file's path.

@@ -18,6 +18,7 @@ type row struct {
 	tls          bool   // clients connect over TLS
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
+	keys         bool   // the two agents sign their requests and responses
 }
 
 // oneHopRow is the baseline for the two-hop row.
@@ -32,6 +33,7 @@ func allRows() []row {
 		{key: "four-log", description: "4 members, `byRandom`, access log", chain: random, accessLog: true},
 		{key: "hundred-log", description: "100 members, seed chain, access log", useLargeFarm: true, chain: seedChain, accessLog: true},
 		{key: "hop", description: "two hops: front, member agent, origin", chain: seedChain, twoHops: true},
+		{key: "hop-keys", description: "two hops with keys", chain: seedChain, twoHops: true, keys: true},
 		{key: "tls", description: "4 members, `byRandom`, TLS", chain: random, tls: true},
 	}
 }
