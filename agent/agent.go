@@ -212,13 +212,11 @@ func (a *Agent) Run(ctx context.Context) error {
 // supervise runs periodic repairs and requested upgrades. It returns when ctx is done, or when a
 // new process has taken over and this one has drained.
 func (a *Agent) supervise(ctx context.Context) (replaced bool) {
-	repair := time.NewTicker(repairInterval)
-	defer repair.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-repair.C:
+		case <-time.After(component.UntilTick(repairInterval)):
 			a.reloadMu.Lock()
 			a.components.Repair()
 			a.reloadMu.Unlock()

@@ -103,7 +103,7 @@ func (a *Agent) watchCertificateFiles(ctx context.Context) {
 	var errLog component.ErrorLog
 	var err error
 	for poll := 1; ; poll++ {
-		if component.Sleep(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
+		if component.Tick(ctx, cmp.Or(a.keys.pollInterval, keyPollInterval)); ctx.Err() != nil {
 			return
 		}
 		before := seen

@@ -58,7 +58,7 @@ func (r *connLimiter) Prepare(old, _ *config.Config) (c component.Change, _ erro
 }
 
 func (r *connLimiter) Run(ctx context.Context) {
-	for component.Sleep(ctx, connLimitInterval) {
+	for component.Tick(ctx, connLimitInterval) {
 		r.updateLimits(time.Now())
 	}
 }

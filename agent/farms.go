@@ -125,7 +125,7 @@ func (a *Agent) broadcastFarmUpdates(ctx context.Context) {
 // sendFarmUpdates sends the updates that are due and returns the maximum delay until the next call.
 func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.Duration {
 	if a.config.Load().Gossip.Alone() {
-		return standalonePollInterval
+		return component.UntilTick(standalonePollInterval)
 	}
 	nodes, datagrams := a.gossip.Audience()
 	a.farmStore.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})

@@ -287,7 +287,7 @@ const findingLogInterval = 5 * time.Second
 // logFindings periodically logs changes to the findings of all components until ctx is done.
 func (a *Agent) logFindings(ctx context.Context) {
 	logged := findingLog{}
-	for component.Sleep(ctx, findingLogInterval) {
+	for component.Tick(ctx, findingLogInterval) {
 		_, info := a.statusInfo()
 		logged.logChanges(a.log, info.Findings)
 	}

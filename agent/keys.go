@@ -60,16 +60,9 @@ func (k *keyManager) applyKeyring(ring *wire.Keyring) {
 
 // Run reloads the key file when it changes, until ctx is done.
 func (k *keyManager) Run(ctx context.Context) {
-	tick := time.NewTicker(cmp.Or(k.pollInterval, keyPollInterval))
-	defer tick.Stop()
 	var w keyFileWatcher
 	var errLog component.ErrorLog
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for component.Tick(ctx, cmp.Or(k.pollInterval, keyPollInterval)) {
 		file := k.agent.config.Load().Gossip.KeyFile
 		if w.shouldRead(file, statFile(file)) {
 			err := k.reloadKeyFile(file)

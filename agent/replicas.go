@@ -95,13 +95,11 @@ func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
 		cs.waitForSnapshot()
 	}
 	cs.stopFollowing = g.Go(func(ctx context.Context) {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
 		for ctx.Err() == nil {
 			cs.refreshNames(named)
 			select {
 			case <-ctx.Done():
-			case <-tick.C:
+			case <-time.After(component.UntilTick(time.Second)):
 			case <-cs.dnsCache.Changed():
 			}
 		}

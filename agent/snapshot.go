@@ -15,6 +15,9 @@ import (
 const (
 	minSnapshotInterval = 50 * time.Millisecond
 	maxSnapshotInterval = 100 * time.Millisecond
+	// idleSnapshotInterval replaces maxSnapshotInterval while there are no requests. The first
+	// request after that still skips silent nodes, because chains check ages against the clock.
+	idleSnapshotInterval = 500 * time.Millisecond
 	// sweepInterval is how often the counters of departed members are dropped.
 	sweepInterval = time.Minute
 	// snapshotDelayFactor is the ratio of idle time to build time, which limits a cluster of
@@ -27,11 +30,10 @@ const (
 // snapshotLoop publishes snapshots until ctx is done.
 func (a *Agent) snapshotLoop(ctx context.Context) {
 	defer close(a.mergeStopped)
-	ticker := time.NewTicker(maxSnapshotInterval)
-	defer ticker.Stop()
 	swept := time.Now()
 	due := swept // deadline for the next snapshot
 	var memberLog availabilityLog
+	var traffic trafficDetector
 	var waiting []chan struct{} // closed after the next snapshot
 	for {
 		for more := true; more; {
@@ -56,8 +58,12 @@ func (a *Agent) snapshotLoop(ctx context.Context) {
 			swept = now
 		}
 		delay := min(max(minSnapshotInterval, snapshotDelayFactor*time.Since(now)), maxSnapshotDelay)
-		due = time.Now().Add(delay + maxSnapshotInterval)
-		component.Sleep(ctx, delay)
+		interval := maxSnapshotInterval
+		if !traffic.sawRequests(a.snapshot.Load()) && a.config.Load().Gossip.Interval > idleSnapshotInterval {
+			interval = idleSnapshotInterval
+		}
+		built := time.Now()
+		due = built.Add(max(delay, interval))
 		select {
 		case <-ctx.Done():
 			return
@@ -65,9 +71,28 @@ func (a *Agent) snapshotLoop(ctx context.Context) {
 		case <-a.mergeWanted:
 		case w := <-a.mergeRequests:
 			waiting = append(waiting, w)
-		case <-ticker.C:
+		case <-time.After(component.UntilTick(interval)):
+		}
+		if rest := delay - time.Since(built); rest > 0 {
+			component.Sleep(ctx, rest)
 		}
 	}
+}
+
+// trafficDetector notices requests from the members' counters, at no cost to the requests.
+type trafficDetector struct{ chosen uint64 }
+
+// sawRequests reports whether a request has begun since the last call, or is still in flight.
+func (d *trafficDetector) sawRequests(s *node.Snapshot) bool {
+	before, active := d.chosen, int64(0)
+	d.chosen = 0
+	for _, f := range s.Farms {
+		for _, m := range f.Members {
+			d.chosen += m.Live.Chosen()
+			active += m.Live.Outstanding()
+		}
+	}
+	return d.chosen != before || active > 0
 }
 
 // publishSnapshot merges the peers, the local node, and the configured farms and physicals with

@@ -198,14 +198,12 @@ const maxNetworkCheckGap = time.Second
 func (g *Gossiper) monitorNetwork(ctx context.Context) {
 	changes := openNetlinkMonitor()
 	defer changes.close()
-	tick := time.NewTicker(networkCheckInterval)
-	defer tick.Stop()
 	logger := findingLogger{active: map[string]bool{}, nextLogAt: map[string]time.Time{}}
 	for last := time.Now(); ; {
-		select {
-		case <-ctx.Done():
+		// Multiples of the interval coincide with the agent's other timers, which saves wakeups.
+		next := time.Now().Truncate(networkCheckInterval).Add(networkCheckInterval)
+		if !sleepContext(ctx, time.Until(next)) {
 			return
-		case <-tick.C:
 		}
 		now := time.Now()
 		late := now.Sub(last) > maxNetworkCheckGap

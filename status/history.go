@@ -132,13 +132,13 @@ func (h *History) Events(now time.Time) []Event {
 
 // Run samples the source of its [Metrics] once per second until ctx is done.
 func (h *History) Run(ctx context.Context) {
-	tick := time.NewTicker(sampleInterval)
-	defer tick.Stop()
 	for {
+		// Whole seconds coincide with the agent's other timers, which saves a wakeup.
+		next := time.Now().Truncate(sampleInterval).Add(sampleInterval)
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(time.Until(next)):
 			s, info := h.src()
 			h.recordSample(s, &info, time.Now())
 		}

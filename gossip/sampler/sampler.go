@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"sync"
 	"time"
 
@@ -71,7 +70,7 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{proc: proc, cgroups: os.DirFS(cgroupRoot), syscalls: &hostSyscalls{numCPU: currentNumCPU, loadAverage: currentLoadAverage}}
+	h := &Host{proc: proc, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{numCPU: currentNumCPU, loadAverage: currentLoadAverage}}
 	err = h.takeFirstReading()
 	return h, err
 }

@@ -1,6 +1,9 @@
 package sampler
 
 import (
+	"io/fs"
+	"os"
+	"path/filepath"
 	"runtime"
 	"time"
 
@@ -31,4 +34,19 @@ func threadCPUTime() (time.Duration, bool) {
 		return 0, false
 	}
 	return time.Duration(t.Nano()), true
+}
+
+// unpolledDir is like [os.DirFS], but does not register files with the runtime's poller. Cgroup
+// files support polling, so each one that os opens would wake another thread.
+type unpolledDir string
+
+func (d unpolledDir) Open(name string) (fs.File, error) {
+	if !fs.ValidPath(name) {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
+	}
+	fd, err := unix.Open(filepath.Join(string(d), name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	return os.NewFile(uintptr(fd), name), nil
 }

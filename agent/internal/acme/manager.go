@@ -143,13 +143,11 @@ func (m *Manager) Configure(to Settings) {
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	every := func(also <-chan struct{}, do func(context.Context)) {
-		tick := time.NewTicker(m.pollInterval)
-		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-tick.C:
+			case <-time.After(component.UntilTick(m.pollInterval)):
 			case <-also:
 			}
 			do(ctx)

@@ -48,3 +48,13 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 	return ctx.Err() == nil
 }
+
+// UntilTick returns the time until the next multiple of period on the wall clock. Periodic work
+// that waits for it shares one wakeup with the rest, which is most of the cost of an idle agent.
+func UntilTick(period time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(period).Add(period).Sub(now)
+}
+
+// Tick sleeps for [UntilTick]. It reports whether ctx is still active.
+func Tick(ctx context.Context, period time.Duration) bool { return Sleep(ctx, UntilTick(period)) }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"backhand/agent/internal/component"
 )
 
 // Resolver looks up host names like [*net.Resolver]. It reports a nonexistent name as a
@@ -116,14 +118,9 @@ func (c *Cache) Pin(hosts []string) {
 
 // Run refreshes the pinned names until ctx is done, and then closes the cache.
 func (c *Cache) Run(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for ctx.Err() == nil {
 		c.refreshPinned()
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
+		component.Tick(ctx, time.Second)
 	}
 	c.Close()
 }
