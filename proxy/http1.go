@@ -62,7 +62,7 @@ func (c *h1Conn) serveConn() {
 	}
 	c.Discard()
 	if c.tracked.handoff == nil {
-		_ = c.Conn().Close()
+		_ = c.Close()
 	}
 }
 

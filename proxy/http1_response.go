@@ -148,6 +148,9 @@ func (f *h1Downstream) finish(trailers []h1.Field) error {
 		}
 		f.out.SetData(h1.AppendEnd(b))
 	}
+	if f.c.isLastRequest && f.x.body.isEmpty && f.x.status != 101 {
+		f.c.HoldUntilClose()
+	}
 	return f.flush()
 }
 

@@ -89,7 +89,7 @@ func (s *Stream) sendQueued(generation uint32, isQuiet bool) {
 }
 
 func (req *pendingRequest) writeNonblocking(fd uintptr) {
-	n, err := send(fd, req.unsent.Data())
+	n, err := send(fd, req.unsent.Data(), 0)
 	switch {
 	case n == req.unsent.Len():
 		req.unsent.Release() // hold no memory while waiting for the response

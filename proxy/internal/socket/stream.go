@@ -27,6 +27,7 @@ type Stream struct {
 
 	writeFunc     func(fd uintptr) // writeNonblocking, bound once to avoid allocation
 	numWriteBufs  int
+	sendFlags     uint32    // see HoldUntilClose
 	writeBufs     [3][]byte // input and remainder of writeNonblocking
 	writeErr      error
 	tlsWriter     *NonblockingWriter // non-nil if the connection is, or wraps, a TLSTransport

@@ -13,7 +13,7 @@ func (s *Stream) writeNonblocking(fd uintptr) {
 		var n int
 		var err error
 		if len(pieces) == 1 {
-			n, err = send(fd, pieces[0])
+			n, err = send(fd, pieces[0], uintptr(s.sendFlags))
 		} else {
 			n, err = unix.Writev(int(fd), pieces)
 		}
@@ -33,4 +33,20 @@ func (s *Stream) writeNonblocking(fd uintptr) {
 		}
 		return
 	}
+}
+
+// HoldUntilClose lets the kernel delay the next write, so that it shares a packet with the FIN of
+// Close. Close or a half-close must follow at once.
+func (s *Stream) HoldUntilClose() {
+	if s.tcp != nil {
+		s.sendFlags = syscall.MSG_MORE
+	}
+}
+
+// Close closes the connection.
+func (s *Stream) Close() error {
+	if s.sendFlags != 0 {
+		_ = s.tcp.CloseWrite() // with unread input, closing alone would drop the delayed write
+	}
+	return s.nc.Close()
 }

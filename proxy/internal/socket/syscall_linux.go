@@ -14,8 +14,8 @@ func receive(fd uintptr, p []byte) (int, error) {
 	return socketSyscall(syscall.SYS_RECVFROM, fd, p, syscall.MSG_DONTWAIT)
 }
 
-func send(fd uintptr, p []byte) (int, error) {
-	return socketSyscall(syscall.SYS_SENDTO, fd, p, syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
+func send(fd uintptr, p []byte, flags uintptr) (int, error) {
+	return socketSyscall(syscall.SYS_SENDTO, fd, p, flags|syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
 }
 
 // socketSyscall calls recvfrom or sendto. Like read and write, it returns -1 on error.

@@ -8,7 +8,9 @@ import "syscall"
 // detector treats as synchronization.
 func receive(fd uintptr, p []byte) (int, error) { return ignoringEINTR(syscall.Read, int(fd), p) }
 
-func send(fd uintptr, p []byte) (int, error) { return ignoringEINTR(syscall.Write, int(fd), p) }
+func send(fd uintptr, p []byte, _ uintptr) (int, error) {
+	return ignoringEINTR(syscall.Write, int(fd), p)
+}
 
 func ignoringEINTR(do func(int, []byte) (int, error), fd int, p []byte) (int, error) {
 	for {
