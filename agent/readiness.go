@@ -13,13 +13,14 @@ import (
 	"backhand/agent/internal/probes"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
+	"backhand/proxy"
 	"backhand/status"
 )
 
 const (
-	// maxReadinessWait is when a new agent that cannot serve reports that it is ready anyway, so
-	// that restarts during an outage do not take error pages and redirects offline for good. It
-	// exceeds the time that older agents need to find a newcomer in DNS.
+	// maxReadinessWait is when a new agent with a maintenance page reports that it is ready although
+	// it reaches no member, so that restarts during an outage do not take that page offline for
+	// good. It exceeds the time that older agents need to find a newcomer in DNS.
 	maxReadinessWait = 45 * time.Second
 	// readinessProbeWait is how long a readiness request waits for probes. Its clients commonly
 	// time out after a second.
@@ -63,7 +64,7 @@ var errNotReady = errors.New("starting: no member has been reached yet")
 // checkReady returns an error until the agent can first serve.
 func (r *readiness) checkReady(ctx context.Context) error {
 	a := r.agent
-	if time.Since(a.started) > maxReadinessWait || hasFallback(a.config.Load(), a.snapshot.Load()) {
+	if time.Since(a.started) > maxReadinessWait && hasMaintenancePage(a.config.Load(), a.snapshot.Load()) {
 		r.hasBegun.Store(true)
 	}
 	ctx, cancel := context.WithTimeout(ctx, readinessProbeWait)
@@ -76,15 +77,19 @@ func (r *readiness) checkReady(ctx context.Context) error {
 	return nil
 }
 
-// hasFallback reports whether a route's farm has a fallback, such as a maintenance page, for the
-// time in which none of its members is available.
-func hasFallback(cfg *config.Config, s *node.Snapshot) bool {
+// hasMaintenancePage reports whether a fallback or an error page is configured for the time in
+// which a farm has no available member.
+func hasMaintenancePage(cfg *config.Config, s *node.Snapshot) bool {
+	hasPage := func(r *proxy.ResponseRules) bool {
+		return r != nil && (r.ErrorPages["503"] != nil || r.ErrorPages["5xx"] != nil)
+	}
 	for r := range farmRoutes(cfg) {
 		if f := s.Farm(r.Farm); f != nil && !f.Forwards.Down.IsZero() {
 			return true
 		}
 	}
-	return false
+	return hasPage(cfg.Proxy.Responses) ||
+		slices.ContainsFunc(cfg.Route, func(r config.Route) bool { return hasPage(r.Rules.Responses) })
 }
 
 // membersToReach returns the members of which the agent must reach one: those of the routes' farms
@@ -179,8 +184,7 @@ func (r *readiness) AddStatus(info *status.Info, _ time.Time) {
 type readinessHandover struct{ Starting, CannotServe bool }
 
 func (r *readiness) HandOver(e *upgrade.Handover) (resume func()) {
-	starting := !r.hasBegun.Load() && time.Since(r.agent.started) <= maxReadinessWait
-	e.Put("readiness", readinessHandover{starting, !r.reach.Recent()})
+	e.Put("readiness", readinessHandover{!r.hasBegun.Load(), !r.reach.Recent()})
 	return nil
 }
 

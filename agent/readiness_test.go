@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -49,9 +51,8 @@ func TestReadinessOfANewAgent(t *testing.T) {
 			text:  routeToWeb + farmOfOne("web", down) + "[[route]]\npath = '/api'\nfarm = 'api'\n" + farmOfOne("api", up),
 			ready: true,
 		},
-		"a maintenance page": {
-			text:  routeToWeb + farmOfOne("web", down) + "forward_down = 'sorry'\n" + farmOfOne("sorry", up),
-			ready: true,
+		"only a fallback is up": {
+			text: routeToWeb + farmOfOne("web", down) + "forward_down = 'sorry'\n" + farmOfOne("sorry", up),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -73,15 +74,33 @@ func TestReadinessOfANewAgent(t *testing.T) {
 	}
 }
 
-func TestAgentThatNeverServesBecomesReadyInTheEnd(t *testing.T) {
+func TestOnlyAMaintenancePageEndsTheWaitForAMember(t *testing.T) {
 	t.Parallel()
-	f := prepare(t, "{head}\n"+routeToWeb)
-	if err := f.open(Options{}); err != nil {
+	page := filepath.Join(t.TempDir(), "sorry.html")
+	if err := os.WriteFile(page, []byte("sorry"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	f.started = time.Now().Add(-maxReadinessWait)
-	f.run()
-	f.waitForReadiness(200)
+	for name, tt := range map[string]struct {
+		text string
+		want int
+	}{
+		"no page":       {"", 503},
+		"a 404 page":    {fmt.Sprintf("error_pages = { 404 = %q }\n", page), 503},
+		"a 503 page":    {fmt.Sprintf("error_pages = { 503 = %q }\n", page), 200},
+		"a global page": {fmt.Sprintf("[proxy]\nerror_pages = { 5xx = %q }\n", page), 200},
+		"a fallback":    {"[[farm]]\nname = 'web'\nforward_down = 'http://" + freePort(t) + "/'\n", 200},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := prepare(t, "{head}\n"+routeToWeb+tt.text)
+			if err := f.open(Options{}); err != nil {
+				t.Fatal(err)
+			}
+			f.started = time.Now().Add(-maxReadinessWait)
+			f.run()
+			f.waitForReadiness(tt.want)
+		})
+	}
 }
 
 func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
