@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -105,6 +106,7 @@ func (x *exchange) StalledFor(now time.Time) time.Duration {
 // Evict ends a stalled upload with 408, which a front does not count against this member, and a
 // stalled download as if its client had disconnected.
 func (x *exchange) Evict() {
+	x.h.lastEviction.Store(&eviction{x.client.Client, x.h.cfg.Now()})
 	// Not here, where the pool is locked and must not wait for the log.
 	go x.h.logLimited(slog.LevelWarn, "aborted a stalled request to free a member connection for another client",
 		"client", x.client.Client.String(), "setting", "connections")
@@ -122,6 +124,24 @@ func (x *exchange) Evict() {
 		_ = tcp.SetLinger(0) // so that a response without a length does not look complete
 	}
 	go nc.Close() // it waits for reads and writes to return
+}
+
+// eviction records a call of Evict.
+type eviction struct {
+	client netip.Addr
+	at     time.Time
+}
+
+func (h *Handler) evictionFindings() []Finding {
+	const shownFor = 10 * time.Minute
+	e := h.lastEviction.Load()
+	if e == nil || h.cfg.Now().Sub(e.at) > shownFor {
+		return nil
+	}
+	problem := "stalled requests from " + e.client.String() + " were aborted because a member had " +
+		"no free connection for other clients"
+	const remedy = "raise connections in [[farm]] or [[serve]], or block that client"
+	return []Finding{newFinding(findingStalled, problem, remedy, time.Time{})}
 }
 
 func (x *exchange) clientConn() *trackedConn {

@@ -85,6 +85,7 @@ type Handler struct {
 	hedging         hedgeState
 	classes         requestClasses
 
+	lastEviction      atomic.Pointer[eviction]
 	challengeAttempts *rate.Limiter // see retryChallenge
 	redirectLoops     redirectloop.Detector
 }
@@ -196,11 +197,12 @@ const (
 	findingBuffer = "buffer"
 
 	findingRedirectLoop = "redirect"
+	findingStalled      = "stalled"
 )
 
 // FindingKinds returns the kinds that findings have.
 func FindingKinds() []string {
-	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop}
+	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop, findingStalled}
 }
 
 // Findings returns the current findings.
@@ -218,7 +220,7 @@ func (h *Handler) Findings() (out []Finding) {
 			out = append(out, newFinding(findingUsers, problem, "fix the password file", time.Time{}))
 		}
 	}
-	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings())
+	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings(), h.evictionFindings())
 }
 
 // A message that clients can trigger is logged at most logBurst times per logPeriod.

@@ -213,8 +213,8 @@ var findingKinds = []findingKind{
 	},
 	{
 		name: "room",
-		meaning: "Connections were delayed or rejected because of the file descriptor or memory " +
-			"limit.",
+		meaning: "Connections or HTTP/2 requests were delayed or rejected because of the file " +
+			"descriptor or memory limit.",
 		fix: "Raise the limit. See [limits](limits.md).",
 	},
 	{
@@ -229,6 +229,11 @@ var findingKinds = []findingKind{
 		isOutlook: true,
 		meaning:   "A farm cannot afford to lose a member.",
 		fix:       "Bring a member back, or add one.",
+	},
+	{
+		name:    "stalled",
+		meaning: "A client lost connections to a member because it stalled while others waited.",
+		fix:     "See [fair shares](rate-limiting.md#fair-shares).",
 	},
 	{
 		name: "state",

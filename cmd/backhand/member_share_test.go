@@ -178,6 +178,9 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 	}
 	all.Wait()
 	for _, h := range []*installed{front, member} {
+		if !strings.Contains(h.get(h.url+"/backhand/metrics"), `kind="stalled"} 1`) {
+			t.Errorf("%s reports no finding for the requests that it aborted", h.name)
+		}
 		for line := range strings.Lines(h.get(h.url + "/backhand/metrics")) {
 			if strings.HasPrefix(line, "backhand_member_failures_total") && !strings.HasSuffix(line, " 0\n") {
 				t.Errorf("%s blames a member for its client: %s", h.name, line)
