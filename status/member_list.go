@@ -18,7 +18,6 @@ type memberEntry struct {
 	farm        *farmTotals
 	priority    keepPriority
 	faults      memberFaults
-	overdue     bool   // see isOverdue
 	timesChosen uint64 // read once, so that a farm's shares add up despite concurrent updates
 }
 
@@ -97,7 +96,6 @@ func newFarmTotals(f *node.Farm, routed bool) *farmTotals {
 
 func newMemberEntry(m *node.Member, t *farmTotals, now time.Time) memberEntry {
 	e := memberEntry{member: m, farm: t, faults: detectFaults(m, now), timesChosen: m.Live.Chosen(), priority: priorityOther}
-	e.overdue = isOverdue(m, now)
 	switch {
 	case m.Self:
 		e.priority = prioritySelf

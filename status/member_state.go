@@ -40,12 +40,6 @@ func isSilent(m *node.Member, now time.Time) bool {
 	return m.Node != nil && m.Age(now) > m.Node.Beats(staleAfterBeats)
 }
 
-// isOverdue reports whether the member has missed three beats. Chains still choose it, in case the
-// beats were lost, but it has more likely failed. The minimum allows for the age of the snapshot.
-func isOverdue(m *node.Member, now time.Time) bool {
-	return m.Node != nil && m.Age(now) > max(m.Node.Beats(3), 2*time.Second)
-}
-
 // memberFaults is a bit set of a member's problems. The lowest set bit determines its State.
 type memberFaults uint16
 

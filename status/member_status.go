@@ -39,12 +39,7 @@ type memberStatus struct {
 }
 
 // canServe reports whether the member is a candidate that is live and reachable.
-func (e memberEntry) canServe() bool { return e.getsRequests() && !e.overdue }
-
-// getsRequests is like canServe, but includes members whose beats are overdue.
-func (e memberEntry) getsRequests() bool {
-	return e.farm.candidates[e.member] && e.faults.state() == Up
-}
+func (e memberEntry) canServe() bool { return e.farm.candidates[e.member] && e.faults.state() == Up }
 
 // state returns the member's state or, if the member is up, its farm's.
 func (e memberEntry) state() State {

@@ -264,11 +264,6 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	case !wanted && len(cs.info.Routes) > 0: // without local routes, we cannot tell it is unused
 		c.Level = LevelLook
 	}
-	overdue := slices.DeleteFunc(slices.Clone(f.members), func(m *memberStatus) bool { return !m.getsRequests() })
-	if len(overdue) > 0 { // only a warning, because their beats may just have been lost
-		c.Level, c.Text, c.What = LevelLook, "No member of "+name+" is known to be available", "beats are overdue"
-		return []trackedCause{c.withMembers(overdue)}
-	}
 	if len(lost) == 0 {
 		lost = f.members
 	}
