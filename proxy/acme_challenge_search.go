@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 )
 
@@ -28,12 +28,15 @@ const (
 // challengeSearch is the state of the search for the member that can answer an ACME challenge.
 type challengeSearch struct {
 	misses int
-	// The first member that redirected. The CA follows redirects, usually to HTTPS, so that
-	// response is the best one if no member has the answer.
-	redirectMember *node.Member
-	redirectOrigin *Origin
+	// best is the member to ask again if none has the answer: the first that redirected, because the
+	// CA follows redirects, usually to HTTPS, or else the last that responded.
+	best           *decision
+	bestRedirects  bool
 	isFinalAttempt bool
 }
+
+// canReturn reports whether the search has begun and can still return to its best member.
+func (s *challengeSearch) canReturn() bool { return s.best != nil && !s.isFinalAttempt }
 
 var errChallengeMissed = errors.New("the member cannot answer the ACME challenge")
 
@@ -65,16 +68,14 @@ func (x *exchange) retryChallenge() bool {
 		return false
 	}
 	redirected := x.res.Status/100 == 3
-	if redirected && s.redirectMember == nil {
-		s.redirectMember, s.redirectOrigin = x.chosen.member, x.chosen.origin
+	if !s.bestRedirects {
+		s.best, s.bestRedirects = new(x.chosen), redirected
 	}
 	x.markTried(&x.chosen)
 	s.misses++
 	found := s.misses < maxChallengeMembers && x.chooseUntriedMember()
-	if !found && !redirected && s.redirectMember != nil {
-		x.tried = slices.DeleteFunc(x.tried, func(m *node.Member) bool { return m == s.redirectMember })
-		x.triedOrigins = slices.DeleteFunc(x.triedOrigins, func(o *Origin) bool { return o == s.redirectOrigin })
-		s.isFinalAttempt, found = true, x.chooseUntriedMember()
+	if !found && !redirected && s.bestRedirects {
+		x.chosen, s.isFinalAttempt, found = *s.best, true, true
 	}
 	if found {
 		x.at.discardBody()
@@ -82,6 +83,20 @@ func (x *exchange) retryChallenge() bool {
 		x.at.end(node.GaveUp)
 	}
 	return found
+}
+
+// retryChallengeAfterError is retryAfterError for a search in which a member has responded already.
+// A dead member must not replace that response with an error or a fallback.
+func (x *exchange) retryChallengeAfterError(last error) error {
+	if x.retryPolicyFor(last) == retryNever {
+		return last
+	}
+	x.markTried(&x.chosen)
+	x.recordUnreached(failure.ReasonOf(last))
+	if s := &x.challenge; !x.chooseUntriedMember() {
+		x.chosen, s.isFinalAttempt = *s.best, true
+	}
+	return nil
 }
 
 // chooseUntriedMember sets x.chosen to another member of the farm, but never to a fallback.

@@ -6,18 +6,22 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"backhand/gossip/node"
 )
 
 const testChallenge = acmeChallengePath + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
 
 // challengeFarm starts a front with one member for each response, which it tries in order. A
-// response is a status or "page". It returns the number of requests that the members received.
+// response is a status or "page", or "refuses" or "hangs" for a member that accepts no connection.
+// It returns the number of requests that the members received.
 func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
 	requests, order := new(atomic.Int64), "order"
 	for i, response := range responses {
 		name, addr := fmt.Sprint("m", i), fmt.Sprintf("127.0.0.1:%d", 8000+i)
 		order += " " + name
-		l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		respond := func(w http.ResponseWriter, _ *http.Request) {
 			requests.Add(1)
 			status := http.StatusOK
 			if _, err := fmt.Sscan(response, &status); err != nil {
@@ -25,7 +29,10 @@ func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 
 			}
 			w.WriteHeader(status)
 			fmt.Fprint(w, name)
-		}))
+		}
+		if l.net.dark[addr] = response == "hangs"; response != "refuses" {
+			l.serve(addr, http.HandlerFunc(respond))
+		}
 		if behindAgents {
 			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", 100+i), "web")
 		} else {
@@ -36,7 +43,9 @@ func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 
 		l.addNode("front", frontAddr)
 		for i := range responses {
 			site := &Site{Origins: []*Origin{origin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
-			l.agent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), site)
+			addr := fmt.Sprintf("10.0.0.%d:80", 100+i)
+			l.net.dark[addr] = responses[i] == "hangs"
+			l.agent(fmt.Sprint("m", i), addr, site)
 		}
 	}
 	l.agent("front", frontAddr, l.toWeb(order))
@@ -93,4 +102,29 @@ func TestChallengeSearchIsRateLimited(t *testing.T) {
 			t.Errorf("the challenge of another client reached %d members, want %d", got, members)
 		}
 	})
+}
+
+// Without a health check, a dead member stays a candidate, and the search reaches it last.
+func TestChallengeSearchSurvivesDeadMembers(t *testing.T) {
+	for _, tt := range []struct{ responses, want string }{
+		{"301 refuses", "301 m0"},
+		{"301 404 refuses refuses refuses refuses", "301 m0"},
+		{"301 hangs", "301 m0"},
+		{"301 hangs hangs hangs hangs", "301 m0"},
+		{"404 404 refuses", "404 m1"},
+		{"404 refuses 200", "200 m2"},
+	} {
+		for _, behindAgents := range []bool{false, true} {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.farms = []node.FarmInfo{farm("web", node.Standing{}, "", "http://"+ownAddr+"/sorry.html")}
+				l.serve(ownAddr, named("sorry"))
+				challengeFarm(l, behindAgents, strings.Fields(tt.responses))
+				start := time.Now()
+				res := l.get(testChallenge)
+				if got := fmt.Sprint(res.StatusCode, " ", res.body); got != tt.want || time.Since(start) > 5*time.Second {
+					t.Errorf("%s, agents %v: %q after %v, want %q", tt.responses, behindAgents, got, time.Since(start), tt.want)
+				}
+			})
+		}
+	}
 }

@@ -25,6 +25,8 @@ func (x *exchange) tryMembers() error {
 			tryErr = x.resolveHedge(tryErr)
 		}
 		switch {
+		case tryErr != nil && x.challenge.canReturn():
+			err = x.retryChallengeAfterError(tryErr)
 		case tryErr != nil:
 			err = x.retryAfterError(tryErr)
 		case x.missedChallenge():
@@ -365,6 +367,9 @@ func (at *attempt) shouldKeepDialing(err error) bool {
 func (x *exchange) hasNoAlternative() bool {
 	if x.hop != nil || x.route == nil {
 		return true
+	}
+	if x.challenge.canReturn() {
+		return false
 	}
 	before := x.unreached
 	defer func() { x.unreached = before }()
