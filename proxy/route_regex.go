@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -149,7 +150,7 @@ func (x *exchange) targetGuards() (guards []matchedRoutes, _ error) {
 			case r.template == nil:
 				paths = append(paths, publicPath{urlpath.Parse(r.prefix + plain[len(dir):]), r})
 			case len(r.to) > len(own.to): // the captures chose its directory
-				guards = append(guards, matchedRoutes{r})
+				guards = append(guards, rs.withInheritedRules(r, s))
 			}
 		}
 	}
@@ -169,4 +170,16 @@ func (x *exchange) targetGuards() (guards []matchedRoutes, _ error) {
 		}
 	}
 	return guards, nil
+}
+
+// withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
+// A template cannot be reversed, so there is no request with which to test conditional routes.
+func (rs *Routes) withInheritedRules(r *route, s routeSearch) matchedRoutes {
+	if r.Inherit != InheritAccess {
+		return matchedRoutes{r}
+	}
+	s.skip = func(o *route) bool { return o.when != nil || len(o.Files) > 0 }
+	s.inheriting = true
+	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).split()
+	return append(matchedRoutes{r}, inherited...)
 }

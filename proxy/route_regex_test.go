@@ -88,3 +88,45 @@ func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
 		t.Errorf("got %+v, want a bypass by the second route", got)
 	}
 }
+
+// An exception to a deny rule that never reaches the path on the member does not open that path.
+func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withHop(l.ruledSite(
+			Route{Farm: "web"},
+			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			Route{PathRegex: `^/secret/old`, Redirect: "/"},
+			Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo"},
+			Route{PathRegex: `^/secret/public`, Farm: "web"},
+			Route{PathRegex: `^/secret/`, Answer: 403},
+		), named("web"))
+		for target, want := range map[string]int{
+			"/secret/old": 308, "/secret/logo": 200, "/secret/public": 200, "/secret/a": 403,
+			"/x/secret/old": 403, "/x/secret/logo": 403, "/x/secret/public": 200, "/x/secret/a": 403,
+		} {
+			if got := l.get(target).StatusCode; got != want {
+				t.Errorf("%s: got %d, want %d", target, got, want)
+			}
+		}
+	})
+}
+
+// The rules of a rewriting route include those that it gets from routes without a farm.
+func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withHop(l.ruledSite(
+			Route{Farm: "web"},
+			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			Route{Path: "/staff", Rules: Rules{Allow: networks("203.0.113.0/28")}},
+			Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: Rules{Inherit: InheritAccess}},
+		), named("web"))
+		for target, want := range map[string]int{"/staff/r/a": 403, "/x/reports/a": 403, "/x/a": 200} {
+			if got := l.get(target).StatusCode; got != want {
+				t.Errorf("%s: got %d, want %d", target, got, want)
+			}
+		}
+		if got := l.secure("203.0.113.1", "/x/reports/a").StatusCode; got != 200 {
+			t.Errorf("the office got %d", got)
+		}
+	})
+}

@@ -229,7 +229,7 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 		return ls
 	}
 	ix.visit(s.pathNoParams, func(r *route) bool {
-		if !r.matches(s) || s.skip != nil && s.skip(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
+		if !s.selects(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
 			return true
 		}
 		ls = append(ls, r)
@@ -242,12 +242,15 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 	return ls
 }
 
+// selects reports whether r matches and is not skipped.
+func (s *routeSearch) selects(r *route) bool { return r.matches(s) && (s.skip == nil || !s.skip(r)) }
+
 // hasException reports whether an earlier conditional route for the same path overrides a deny
 // rule.
 func (s *routeSearch) hasException(denyRule *route, ix *pathIndex) bool {
 	var r *route
 	ix.visit(s.pathNoParams, func(o *route) bool {
-		if o.isTerminal && !o.isDenyRule && o.matches(s) {
+		if o.isTerminal && !o.isDenyRule && s.selects(o) {
 			r = o
 		}
 		return r == nil
