@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -61,14 +62,13 @@ func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 	if err != nil {
 		return "", err
 	}
-	body := make([]byte, 200)
-	n, _ := bufio.NewReader(res.Body).Read(body)
-	if err := res.Body.Close(); err != nil {
+	body, err := io.ReadAll(res.Body) // a member may close the connection after the headers
+	if err != nil {
 		return "", err
 	}
 	if res.StatusCode == 200 {
 		g.known.Add(1)
-		if user, _, _ := strings.Cut(string(body[:n]), " at "); user != g.user {
+		if user, _, _ := strings.Cut(string(body), " at "); user != g.user {
 			g.Errorf("%q is taken for %q", g.user, user)
 		}
 	}
