@@ -87,7 +87,8 @@ func describeOutcome(o *proxy.Outcome) Trial {
 	}
 	switch {
 	case o.Member != nil:
-		parts = append(parts, fmt.Sprintf("member %s (%s)", o.Member.Name, o.Member.HostPort()))
+		addr := cmp.Or(o.Member.Replica().Addr, o.Member.HostPort())
+		parts = append(parts, fmt.Sprintf("member %s (%s)", o.Member.Name, addr))
 	case o.Self:
 		parts = append(parts, "this host's web server")
 	default:

@@ -3,9 +3,11 @@ package agent
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
+	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
@@ -45,5 +47,15 @@ func TestOrdinaryRequestsAreNotTraced(t *testing.T) {
 	o := &proxy.Outcome{UserAgent: "curl/8"}
 	if n := testing.AllocsPerRun(10, func() { traces.record(o) }); n != 0 || traces.find(o.UserAgent).What != "" {
 		t.Errorf("%v allocations, trace %+v", n, traces.find(o.UserAgent))
+	}
+}
+
+func TestTraceNamesTheAddressOfAReplica(t *testing.T) {
+	m := &node.Member{
+		Name: "app", URL: &url.URL{Scheme: "http", Host: "app.test:80"},
+		Physical: &node.Physical{Replica: node.Replica{Addr: "192.0.2.7:80"}},
+	}
+	if got := describeOutcome(&proxy.Outcome{Member: m}).What; !strings.HasSuffix(got, "member app (192.0.2.7:80)") {
+		t.Errorf("got %q", got)
 	}
 }
