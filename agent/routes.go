@@ -171,8 +171,13 @@ func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	site.BufferDir = cmp.Or(site.BufferDir, cfg.Node.StateDir)
 	site.Routes, site.Cookie, site.HTTPSPort = table, cfg.Cookie, cfg.HTTPSPort
 	site.StatusPath, site.StatusUsers, site.StatusAllow = cfg.Status.Path, cfg.Status.Users, append([]netip.Prefix{}, cfg.Status.Allow...)
-	site.ForwardStatus = map[string]int{}
 	for _, f := range cfg.Farm {
+		if f.ForwardStatus == 0 {
+			continue // long requests retain this map, so it must not grow with the farms
+		}
+		if site.ForwardStatus == nil {
+			site.ForwardStatus = map[string]int{}
+		}
 		site.ForwardStatus[f.Name] = f.ForwardStatus
 	}
 	for _, l := range cfg.Listen {
