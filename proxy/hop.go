@@ -118,6 +118,19 @@ func (x *exchange) responseHeaderTimeout() time.Duration {
 	return cmp.Or(x.routeLimits.ResponseHeaderTimeout, x.site.ResponseHead)
 }
 
+// hopWriteTimeout replaces a shorter Site.ClientIdle for responses to a front. A front with a slow
+// client reads nothing until its socket buffer, which can hold megabytes, has emptied. It applies
+// its own timeout to that client, and then closes the connection.
+const hopWriteTimeout = time.Hour
+
+// writeTimeout returns how long the client may accept none of an HTTP/1 response.
+func (x *exchange) writeTimeout() time.Duration {
+	if x.hop != nil {
+		return max(x.site.ClientIdle, hopWriteTimeout)
+	}
+	return x.site.ClientIdle
+}
+
 // appendRouteLimits appends hop.HeaderTerms if the route has limits. hopValue is that of
 // Backhand-Hop.
 func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {

@@ -114,7 +114,7 @@ func (f *h1Downstream) write(p []byte) error {
 		b, end = h1.AppendChunkHeader(b, int64(len(p))), crlf
 	}
 	f.out.Reset()
-	return f.wrapWriteError(f.c.Write(f.x.site.ClientIdle, b, p, end))
+	return f.wrapWriteError(f.c.Write(f.x.writeTimeout(), b, p, end))
 }
 
 var crlf = []byte("\r\n")
@@ -137,7 +137,7 @@ func (f *h1Downstream) flush() error {
 	}
 	b := f.out.Data()
 	f.out.Reset()
-	return f.wrapWriteError(f.c.Write(f.x.site.ClientIdle, b))
+	return f.wrapWriteError(f.c.Write(f.x.writeTimeout(), b))
 }
 
 func (f *h1Downstream) finish(trailers []h1.Field) error {

@@ -1,0 +1,43 @@
+package proxy
+
+import (
+	"bufio"
+	"io"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// To a member's agent, a front that empties its buffers slowly looks like a client that has stopped
+// reading. Here the member's timeout is shorter instead, which needs no large buffers.
+func TestOnlyTheFrontTimesOutASlowReader(t *testing.T) {
+	const size = 8 << 20
+	for pause, complete := range map[time.Duration]bool{30 * time.Second: true, 2 * time.Minute: false} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addNode("front", frontAddr)
+			l.addNode("www1", "10.0.0.2:80", "web")
+			l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = w.Write(make([]byte, size))
+			}))
+			l.agent("front", frontAddr, l.toWeb())
+			member := l.agent("www1", "10.0.0.2:80",
+				&Site{Origins: []*Origin{origin("web", ownAddr)}, ClientIdle: time.Second})
+			c := l.conn(clientAddr, frontAddr)
+			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+			res, err := http.ReadResponse(bufio.NewReader(c), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(pause)
+			synctest.Wait()
+			if isOpen := member.InFlight() == 1; isOpen != complete {
+				t.Errorf("after %v, the member has %d requests", pause, member.InFlight())
+			}
+			_ = c.SetDeadline(time.Now().Add(time.Minute))
+			if n, err := io.Copy(io.Discard, res.Body); (n == size) != complete {
+				t.Errorf("after %v: read %d bytes, %v", pause, n, err)
+			}
+		})
+	}
+}
