@@ -57,7 +57,7 @@ var arrows = map[string]string{
 	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
 
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers",
-	"proxy/internal/errorpage":    "proxy/h1 proxy/internal/headers",
+	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 
 	"proxy/internal/htpasswd": "gossip/node",
@@ -73,7 +73,7 @@ var arrows = map[string]string{
 
 	"agent/internal/channel":   "gossip/node",
 	"agent/internal/acme":      "agent/internal/channel agent/internal/component gossip/node status",
-	"agent/internal/dnscache":  "",
+	"agent/internal/dnscache":  "agent/internal/component",
 	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
 	"agent/internal/replica":   "gossip/node",
 	"agent/internal/sharedip":  "gossip/node",

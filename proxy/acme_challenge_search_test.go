@@ -128,3 +128,24 @@ func TestChallengeSearchSurvivesDeadMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestMissedChallengesDoNotCountAgainstTheOrigin(t *testing.T) {
+	for path, counts := range map[string]bool{testChallenge: false, "/missing": true} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addNode("front", frontAddr)
+			l.addNode("www1", "10.0.0.2:80", "web")
+			l.addNode("www2", "10.0.0.3:80", "web")
+			l.serve(ownAddr, http.NotFoundHandler())
+			own := origin("web", ownAddr)
+			l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+			l.agent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{origin("web", ownAddr)}})
+			l.agent("front", frontAddr, l.toWeb("order www1 www2"))
+			for range 30 {
+				l.get(path)
+			}
+			if mix := readMeter(own.Meter, time.Now()).Mix; (mix.Rejected > 0) != counts {
+				t.Errorf("%s: the origin's responses are %+v", path, mix)
+			}
+		})
+	}
+}

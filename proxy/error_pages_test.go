@@ -131,6 +131,9 @@ func TestForwardStatus(t *testing.T) {
 					w.WriteHeader(http.StatusMethodNotAllowed)
 					return
 				}
+				if r.ContentLength != 0 {
+					t.Errorf("the request for the page has a body of %d bytes", r.ContentLength)
+				}
 				w.Header().Set("Cache-Control", "max-age=60")
 				w.Header().Set("ETag", `"e"`)
 				http.ServeContent(w, r, "", time.Time{}, strings.NewReader("sorry"))
@@ -143,6 +146,8 @@ func TestForwardStatus(t *testing.T) {
 			for req, unchanged := range map[string]int{
 				request("GET", "/"): 200, request("GET", "/", `If-None-Match: "e"`): 304,
 				request("GET", "/", "Range: bytes=1-"): 206, request("POST", "/", "Content-Length: 1") + "a": 405,
+				request("POST", "/", "Transfer-Encoding: chunked") + "1\na\n0\n\n":           405,
+				request("POST", "/", "Content-Length: 100000") + strings.Repeat("a", 100000): 405,
 			} {
 				r := l.send(req)
 				if r.StatusCode != cmp.Or(status, unchanged) || l.outcome().Status != r.StatusCode || status != 0 &&

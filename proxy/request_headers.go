@@ -55,7 +55,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		b = x.applyRequestRules(b, headerStart)
 	}
 	if x.forwardStatus() != 0 {
-		b = removeConditions(b, headerStart)
+		return h1.AppendEnd(x.appendLoopHeaders(removeConditions(b, headerStart), at))
 	}
 	b = x.appendLoopHeaders(b, at)
 	if at.toAgent {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"syscall"
 	"time"
 
@@ -132,6 +133,9 @@ func (x *exchange) resultOfStatus() node.Result {
 	case x.route.isErrorStatus(x.status):
 		return node.Failed
 	case x.status >= 300 && x.status < 500 && x.status != 304:
+		if strings.HasPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath) {
+			return node.GaveUp // only one member has the answer, so the others are no outliers
+		}
 		return node.Rejected
 	}
 	return node.Completed
@@ -283,7 +287,7 @@ func (x *exchange) splice(out *net.TCPConn) (paused bool, err error) {
 	x.SetWriteBlocked(true)
 	defer x.SetWriteBlocked(false)
 	client := socket.NewWriteTimeout(out)
-	client.Start(splicePauseTimeout+x.site.ClientIdle, x.timeouts.totalDeadline)
+	client.Start(splicePauseTimeout+x.writeTimeout(), x.timeouts.totalDeadline)
 	defer client.Stop()
 	for part := int64(minSpliceChunk); b.remaining > 0; {
 		start := x.h.cfg.Now()

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
 )
@@ -37,6 +38,11 @@ func Parse(file string, content []byte) (Page, error) {
 		return Page{}, fmt.Errorf("it has %d bytes, and the limit is %d MiB", len(content), MaxSize>>20)
 	}
 	p := Page{File: file, Body: content}
+	// Browsers decode a byte order mark only in HTML, whose own charset it overrides.
+	if text := node.PlainText(content); bytes.HasPrefix(text, []byte("HTTP/1.")) && !bytes.HasPrefix(content, text[:2]) ||
+		path.Ext(file) == ".json" {
+		content, p.Body = text, text
+	}
 	if bytes.HasPrefix(content, []byte("HTTP/1.")) {
 		r := bufio.NewReader(bytes.NewReader(content))
 		res, err := http.ReadResponse(r, nil)

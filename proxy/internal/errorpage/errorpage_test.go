@@ -15,6 +15,8 @@ func TestParse(t *testing.T) {
 		{"page", "<html>", "text/html; charset=utf-8", "<html>"},
 		{"503.http", "HTTP/1.0 503 Sorry\nContent-Type: text/x\nContent-Length: 1\n\nsorry", "text/x", "sorry"},
 		{"503.http", "HTTP/1.0 503 Sorry\nno header\n\nsorry", "", ""},
+		{"503.http", "\ufeffHTTP/1.0 503 Sorry\r\nContent-Type: text/x\r\n\r\nsorry", "text/x", "sorry"},
+		{"a.json", "\xff\xfe{\x00}\x00", "application/json", "{}"},
 		{"large.html", strings.Repeat("a", MaxSize+1), "", ""},
 	} {
 		p, err := Parse(tc.file, []byte(tc.content))
