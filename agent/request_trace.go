@@ -115,6 +115,7 @@ func describeOutcome(o *proxy.Outcome) Trial {
 
 // remedyByReason has the fixes for the most common values of proxy.Outcome.Reason.
 var remedyByReason = map[string]string{
+	"answer":          "the route sets answer: remove that route if the status is not intended",
 	"route":           "add a [[route]] that matches this host and path",
 	"empty":           "run backhand status to see why, then start, enable or undrain a member",
 	"refused":         "run backhand status to see why the members are down, draining or full",

@@ -14,7 +14,7 @@ func checkPath(s string) error {
 	switch {
 	case strings.HasPrefix(s, "^"), strings.HasPrefix(s, "~"), strings.HasPrefix(s, "*"), strings.Contains(s, "/{") && strings.Contains(s, "}"):
 		return errors.New("patterns are not supported in a path: " +
-			"use a prefix that begins with /; a route accepts patterns in files and when")
+			"use a prefix that begins with /; for a pattern in a route, use path_regex or files")
 	case !strings.HasPrefix(s, "/"):
 		return errors.New("use a path that begins with /")
 	case strings.ContainsAny(s, "?#"):

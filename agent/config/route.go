@@ -218,6 +218,9 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 // parseRewriteTarget parses "http://farm/path/" or the URL of a server. The path of a template is
 // returned as written.
 func parseRewriteTarget(text string, isTemplate bool) (g rewriteTarget, err error) {
+	if strings.HasPrefix(text, "/") {
+		return g, fmt.Errorf("begin with the farm, as in %q", "http://FARM"+text)
+	}
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || !slices.Contains([]string{"http", "https", "h2c"}, scheme) {
 		return g, errors.New(farmTargetHint + serverTargetHint)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"regexp"
 	"strings"
 
 	"backhand/proxy"
@@ -29,7 +30,34 @@ func (p *parser) checkRegex(s *section, r *Route) {
 	route := proxy.Route{PathRegex: r.PathRegex, HostRegex: r.HostRegex, To: r.To, Redirect: r.Redirect}
 	if key, err := route.CheckRegex(); err != nil {
 		p.Wrong(s.LineOf(key), "route.%s: %v", key, err)
+	} else if problem := r.unmatchablePathRegex(); problem != "" {
+		p.Odd(s.LineOf("path_regex"), "route.path_regex probably never matches: %s", problem)
 	}
+}
+
+// anchoredLiteral matches the text with which every match of a pattern begins, and the character
+// after it, which may make the last one optional.
+var anchoredLiteral = regexp.MustCompile(`^\^([\w/-]+)(.?)`)
+
+// unmatchablePathRegex describes a common mistake in r.PathRegex and its fix, or returns "".
+func (r *Route) unmatchablePathRegex() string {
+	start := ""
+	if m := anchoredLiteral.FindStringSubmatch(r.PathRegex); m != nil && !strings.Contains(r.PathRegex, "|") {
+		if start = m[1]; strings.ContainsAny(m[2], "?*{") {
+			start = start[:len(start)-1]
+		}
+	}
+	switch prefix := strings.TrimSuffix(r.Path, "/"); {
+	case strings.HasPrefix(r.PathRegex, "~ ") || strings.HasPrefix(r.PathRegex, "~*"):
+		return "remove nginx's ~, and use (?i) to ignore case"
+	case strings.Contains(r.PathRegex, `\?`):
+		return "the path does not include the query; test that in when"
+	case start != "" && start[0] != '/':
+		return "the path begins with a slash; write ^/"
+	case !strings.HasPrefix(start, prefix) && !strings.HasPrefix(prefix, start):
+		return "it must match the whole path, including " + prefix
+	}
+	return ""
 }
 
 // isConditional reports whether the route has a condition or a regular expression.

@@ -38,3 +38,26 @@ redirect = "https://{host.1}"`)
 		}
 	}
 }
+
+func TestUnmatchablePathRegexIsAWarning(t *testing.T) {
+	for _, tt := range []struct{ path, regex, want string }{
+		{"/", `~* ^/a`, "nginx"},
+		{"/", `^a/(.*)`, "slash"},
+		{"/", `^/a\?id=(.*)`, "query"},
+		{"/b", `^/a/`, "including /b"},
+		{"/b/", `^/b/c`, ""},
+		{"/b/c", `^/b.*`, ""},
+		{"/b", `^/a|^/b`, ""},
+		{"/b", `^/a?b`, ""},
+		{"/b", `\.php$`, ""},
+	} {
+		c, err := parseOnHost(t, "[[route]]\nanswer = 404\npath = '"+tt.path+"'\npath_regex = '"+tt.regex+"'\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Join(c.Warnings, "\n")
+		if !strings.Contains(got, tt.want) || strings.Contains(got, "never matches") != (tt.want != "") {
+			t.Errorf("%s with %s: warnings %q, want %q", tt.path, tt.regex, got, tt.want)
+		}
+	}
+}

@@ -153,7 +153,8 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 			return nil
 		case limit != 0 && time.Since(began) > limit:
 			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
-				"from sticky sessions or from clients that connect directly", formatDuration(limit), busy)
+				"from sticky sessions or from clients that connect directly, and a download or "+
+				"event stream counts until it ends", formatDuration(limit), busy)
 		case settled && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
 			lastReport = time.Now()

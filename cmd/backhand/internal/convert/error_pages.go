@@ -91,7 +91,7 @@ func convertNginxErrorPages(r *rule, proxied bool, files map[pageURL]string) {
 	for _, d := range slices.Backward(r.scope.findInnermost("error_page")) {
 		last := len(d.args) - 1
 		if last < 1 || strings.HasPrefix(d.arg(last-1), "=") {
-			d.addNote(NotConverted, reasonPageStatus)
+			d.addNote(NotConverted, "an error page cannot change the status")
 			continue
 		}
 		url := pageURL{r.scope[1], d.arg(last)}

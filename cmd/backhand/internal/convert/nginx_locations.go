@@ -208,7 +208,7 @@ func (n nginxConverter) returnRules(s scope, r *rule, d *directive) []*rule {
 		d.addNote(Approximated, "the response is 403")
 	default:
 		if r.set("answer", status, d); target != "" {
-			d.addNote(Approximated, "the response has no body")
+			d.addNote(Approximated, "the text is not sent: put it in a file, and set error_pages")
 		}
 	}
 	return []*rule{r}

@@ -25,7 +25,7 @@ func TestErrorPagesAndCompression(t *testing.T) {
 		},
 		{server("root /www; error_page 502 /e.html;" + pass), "NOT CONVERTED...must be a static file", "error_pages.502"},
 		{server("error_page 502 /e/a.php; location /e/ { root /www; }" + pass), "must be a static file", "error_pages.502"},
-		{server("error_page 502 =200 /e/a; location /e/ { root /www; }" + pass), "keep the status", "error_pages.502"},
+		{server("error_page 502 =200 /e/a; location /e/ { root /www; }" + pass), "cannot change the status", "error_pages.502"},
 		{
 			frontend("errorfile 503 /e/503.http\ncompression algo gzip\ncompression type text/ application/json"),
 			`error_pages.503 = "/e/503.http"...compress = ["gzip"]...["application/json", "text/*"]`, "NOT CONVERTED",
