@@ -143,7 +143,8 @@ func (a *Agent) diagnoseMembers(ctx context.Context, s *node.Snapshot, now time.
 			case !routed(f.Name):
 			case n == nil:
 				members = append(members, m)
-			// probes.Nodes omits nodes that have just fallen silent, but routes still count on them.
+			// probes.Nodes omits nodes that have just fallen silent, but routes still count on
+			// them.
 			case !seen[n.ID] && isAlive(s, n, s.Clock(now)) && (n.Key != 0 || n.From.Unmap() == n.Addr.Addr()):
 				seen[n.ID], overdue[m], members = true, true, append(members, m)
 			}

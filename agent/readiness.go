@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// maxReadinessWait is when a new agent with a maintenance page reports that it is ready although
-	// it reaches no member, so that restarts during an outage do not take that page offline for
-	// good. It exceeds the time that older agents need to find a newcomer in DNS.
+	// maxReadinessWait is when a new agent with a maintenance page reports that it is ready
+	// although it reaches no member, so that restarts during an outage do not take that page
+	// offline for good. It exceeds the time that older agents need to find a newcomer in DNS.
 	maxReadinessWait = 45 * time.Second
 	// readinessProbeWait is how long a readiness request waits for probes. Its clients commonly
 	// time out after a second.

@@ -150,7 +150,8 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 				// one to an access rule too, but that has to be declared.
 				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
 				if k.inheritable && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
-					both := when.All(a.pathCondition(p), a.pathCondition(o)) // initialGoals adds the host
+					// initialGoals adds the host.
+					both := when.All(a.pathCondition(p), a.pathCondition(o))
 					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
 				}
 			}
@@ -364,7 +365,8 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 		goals = append(goals, hostCondition(pr.host))
 	}
 	if !pr.otherHostOrPort && (pr.host == "" || pr.host[0] == '*') {
-		for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) { // each has its own query
+		// Each has its own query.
+		for _, h := range slices.Concat(pr.protected.hosts(), by.hosts()) {
 			if h != pr.host && hostCovers(pr.host, h) {
 				goals = append(goals, when.Not(hostCondition(h)))
 			}

@@ -28,8 +28,8 @@ const (
 // challengeSearch is the state of the search for the member that can answer an ACME challenge.
 type challengeSearch struct {
 	misses int
-	// best is the member to ask again if none has the answer: the first that redirected, because the
-	// CA follows redirects, usually to HTTPS, or else the last that responded.
+	// best is the member to ask again if none has the answer: the first that redirected, because
+	// the CA follows redirects, usually to HTTPS, or else the last that responded.
 	best           *decision
 	bestRedirects  bool
 	isFinalAttempt bool

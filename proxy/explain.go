@@ -329,7 +329,8 @@ func newMark(m *node.Member, note string) Mark {
 type Met struct {
 	Key   string `json:"key"` // the setting's name in the configuration file
 	Value string `json:"value"`
-	From  string `json:"from"` // "route" and its label, "listen", "status", "farm" and its name, or "proxy"
+	// "route" and its label, "listen", "status", "farm" and its name, or "proxy".
+	From string `json:"from"`
 }
 
 // listenerForQuestion returns the listener on the question's port. If the question has no explicit

@@ -85,7 +85,8 @@ func (x *exchange) StalledFor(now time.Time) time.Duration {
 	if d == 0 {
 		return x.timeouts.clientRead.duration(now)
 	}
-	// A proxy in between reads in bursts of megabytes, with long pauses even if its client keeps up.
+	// A proxy in between reads in bursts of megabytes, with long pauses even if its client keeps
+	// up.
 	if x.hop != nil || x.client.Client != x.connInfo.socketPeer {
 		return 0
 	}

@@ -123,7 +123,7 @@ func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
 		server  http.HandlerFunc
 		traffic func(*lab)
 	}{
-		{"POST and 303", false, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/", 303) }, func(l *lab) {
+		{"POST and 303", false, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/", http.StatusSeeOther) }, func(l *lab) {
 			l.repeat(3, request("POST", "/"))
 		}},
 		{"cookie check with clients that store none", false, redirectIf(always, "Set-Cookie", "seen=1"), func(l *lab) {

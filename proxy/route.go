@@ -86,8 +86,9 @@ type route struct {
 	to                string   // To, or the directory of template, without trailing slash
 	matchesPathParams bool     // Path or Files contain ";"
 
-	index                       int             // in the configured order
-	rank                        int             // in the order of precedence, apart from port and host
+	index int // in the configured order
+	// In the order of precedence, apart from port and host.
+	rank                        int
 	isTerminal                  bool            // it has a farm, a redirect or a fixed response
 	isDenyRule                  bool            // rejects by Files or When; precedes longer paths
 	hasRules                    bool            // it does more than name a farm

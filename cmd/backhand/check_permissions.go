@@ -65,7 +65,8 @@ func referencedFiles(configFile string) (files []string) {
 		return readSecret(file)
 	}
 	if text, err := os.ReadFile(configFile); err == nil {
-		_, _ = config.Parse(configFile, text, env, candidacy.Builtin()) // the caller has validated it
+		// The caller has validated it.
+		_, _ = config.Parse(configFile, text, env, candidacy.Builtin())
 	}
 	slices.Sort(files)
 	return slices.Compact(files)

@@ -81,6 +81,7 @@ func copyFromFiles(files []File, name string) *certificate {
 	for _, der := range best.Pair.Certificate {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
-	c, _ := pemBundle{PEM: string(text), Directory: filePrefix + best.Cert}.parse(name) // nil if too large
+	// Nil if too large.
+	c, _ := pemBundle{PEM: string(text), Directory: filePrefix + best.Cert}.parse(name)
 	return c
 }

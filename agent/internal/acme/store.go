@@ -21,8 +21,8 @@ import (
 // The store has these files:
 //
 //	ca/HOST-HASH/NAME.json   the certificate from one CA, and the attempts when it was last used
-//	NAME.json                the record at the configured CA, with the fallback certificate if there
-//	                         is one; 3817d67 uses only this file, so a downgrade keeps working
+//	NAME.json                the record at the configured CA, with any fallback certificate;
+//	                         3817d67 uses only this file, so a downgrade keeps working
 //	secret                   see loadLocalSecret
 //	files.json               see rememberFiles
 const (

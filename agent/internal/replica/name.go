@@ -22,7 +22,8 @@ func HasHostName(u *url.URL) bool {
 func IsSRV(u *url.URL) bool { return strings.HasPrefix(u.Host, "_") && u.Port() == "" }
 
 // URL returns the URL that names the replica at addr. For _http._tcp.example.com, its host is
-// example.com and not the record's target, which DNS does not authenticate (RFC 6125, section 6.2.1).
+// example.com and not the record's target, which DNS does not authenticate (RFC 6125, section
+// 6.2.1).
 func URL(member *url.URL, addr string) *url.URL {
 	if !IsSRV(member) {
 		return member

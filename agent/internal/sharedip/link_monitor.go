@@ -9,9 +9,10 @@ const (
 	solicitRounds = 3               // between requests to witnesses
 	silenceRounds = 9               // without a reply, after which a link is silent
 	cutOffRounds  = roundsPerSecond // of silence while a peer is connected
-	pingTrials    = 4               // requests that find out whether a new witness responds to pings
-	maxPeersAsked = 2               // per link
-	maxWitnesses  = 8               // per link, and per list in a claim
+	// Requests that find out whether a new witness responds to pings.
+	pingTrials    = 4
+	maxPeersAsked = 2 // per link
+	maxWitnesses  = 8 // per link, and per list in a claim
 )
 
 // Reply is a neighbor's response to [Network.Solicit].

@@ -21,7 +21,8 @@ type writeState struct {
 	initialSendWindow int64 // the client's SETTINGS_INITIAL_WINDOW_SIZE
 	bodyBytesSent     int64
 	waitingWriters    []*Stream // in arrival order
-	lastProgress      time.Time // when a waiting stream last sent a full frame or the rest of a write
+	// When a waiting stream last sent a full frame or the rest of a write.
+	lastProgress time.Time
 }
 
 func (o *writeState) queuedBytes() int {

@@ -167,7 +167,8 @@ func (f *Findings) variablesFor(line int, text string) (found Variables) {
 			found = append(found, ix.short[i])
 		}
 	}
-	return slices.Concat(found, ix.byLine[line], f.Variables[ix.count:]) // the rest is being expanded
+	// The rest is being expanded.
+	return slices.Concat(found, ix.byLine[line], f.Variables[ix.count:])
 }
 
 // Redactor returns a function that replaces variable values in a text with ${NAME}, including their

@@ -35,7 +35,8 @@ func (t captureTarget) template() (string, bool) {
 	isUnknown := func(p string) bool { return !targetPlaceholder.MatchString(p) }
 	switch {
 	case strings.ContainsAny(t.url, `$\`), slices.ContainsFunc(placeholder.FindAllString(t.url, -1), isUnknown),
-		strings.Contains(query, "{path}"), strings.Contains(query, "{uri}"), // the agent would encode them
+		// The agent would encode them.
+		strings.Contains(query, "{path}"), strings.Contains(query, "{uri}"),
 		hasFragment && t.keepsQuery:
 		return "", false
 	case strings.Contains(t.url, "{uri}"), hasFragment, hasQuery && !t.keepsQuery:

@@ -32,7 +32,8 @@ func newRuleIndex() *ruleIndex {
 
 func (ix *ruleIndex) add(position int, r, route *rule) {
 	ix.matches[[2]string{r.path, r.condition}] = true
-	ix.responses[[3]string{r.path, r.condition, r.get("answer")}] = position // covers excludes repeats
+	// covers excludes repeats.
+	ix.responses[[3]string{r.path, r.condition, r.get("answer")}] = position
 	prefix := r.prefix()
 	key := rankKey{prefix, route.path, route.get("answer"), route.condition != ""}
 	g := ix.groups[key]

@@ -42,7 +42,8 @@ const defaultSiteURL = "http://127.0.0.1/"
 
 var plainHostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9_.-]*[a-z0-9])?$`)
 
-// siteURLs returns a URL for each name. It makes up a name for a wildcard, and skips other patterns.
+// siteURLs returns a URL for each name. It makes up a name for a wildcard, and skips other
+// patterns.
 func siteURLs(scheme string, names []string) (urls []string) {
 	for _, name := range names {
 		name = strings.TrimPrefix(strings.ToLower(name), ".")
