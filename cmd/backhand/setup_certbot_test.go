@@ -352,6 +352,8 @@ func (l *certbotLab) refuseSecondHost() {
 	h, move := l.www2, l.guideCommands(2)[0]
 	balancer := startScratchHost(l.t, l.Host(4), "lb1", "nginx")
 	balancer.expectUnchanged("backhand setup --balancer --start --keys - --shared "+sharedV4, move.input, "this host has no certificates")
+	// www1 sends no beats to a unicast peer that it does not list.
+	balancer.expectUnchanged("backhand setup --balancer --start --keys - --peer "+l.www1.Addr.String(), move.input, "this host has no certificates")
 
 	h.run("mv /var/www/shop/index.php /tmp; chmod 700 /var/www/shop")
 	h.expectUnchanged(move.script, move.input, "https://shop.example.com/ responds with 200, want 403")

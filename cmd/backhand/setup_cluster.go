@@ -31,8 +31,11 @@ func (s *setupWizard) compareWithCluster() error {
 	}
 	if s.hasPeers = len(peers) > 0; !s.hasPeers && s.config.HTTPSOrigin != "" && s.c.IsSet("keys") {
 		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
-			"be compared: check --cluster, --peer and that the firewalls allow UDP port 4445, or " +
-			"omit --keys on the first host"))
+			"be compared: check --cluster, that the firewalls allow UDP port 4445 and, with --peer, " +
+			"that the other hosts have this one in gossip.peers; or omit --keys on the first host"))
+	}
+	if !s.hasPeers && s.config.HTTPSOrigin == "" {
+		peers = s.listedPeers()
 	}
 	for _, peer := range peers {
 		view, err := fetchPeerView(s.c.Context, peer.Addr)
@@ -65,6 +68,17 @@ func (s *setupWizard) discoverPeers() ([]doctor.Answer, error) {
 		return nil, fmt.Errorf("setup: look for other hosts: %w", err)
 	}
 	return facts.Answers, nil
+}
+
+// listedPeers returns the other hosts of --peer. They may be running although no beats arrive,
+// because an agent sends beats only to the hosts in its own gossip.peers.
+func (s *setupWizard) listedPeers() (peers []doctor.Answer) {
+	for _, text := range s.c.StringSlice("peer") {
+		if ip, err := netip.ParseAddr(text); err == nil && ip != s.config.Address.Addr() {
+			peers = append(peers, doctor.Answer{Name: "the peer", Addr: netip.AddrPortFrom(ip, s.config.Address.Port())})
+		}
+	}
+	return peers
 }
 
 func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, error) {
