@@ -52,6 +52,7 @@ interval = %q
 
 [[listen]]
 address = ":80"
+clients = false
 
 [status]
 allow = ["10.58.4.0/24"]
