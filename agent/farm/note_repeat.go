@@ -19,16 +19,26 @@ const (
 type repeatCursor struct {
 	nextIndex  int
 	lastRepeat time.Time
+	interval   time.Duration // between repeats; 0 if there is nothing to repeat
+}
+
+// untilDue returns the time until the next repeat, but at most idlePollInterval.
+func (t *repeatCursor) untilDue(now time.Time) time.Duration {
+	if t.interval == 0 {
+		return idlePollInterval
+	}
+	return min(t.lastRepeat.Add(t.interval).Sub(now), idlePollInterval)
 }
 
 // notesDue returns how many notes to send now in order to repeat totalBytes per cycle, at least
 // minInterval apart. Notes beyond maxNotes remain due.
 func (t *repeatCursor) notesDue(totalBytes int, minInterval time.Duration, maxNotes int, now time.Time) (notes int) {
 	if totalBytes == 0 {
-		t.lastRepeat = now
+		t.lastRepeat, t.interval = now, 0
 		return 0
 	}
 	interval := max(repeatCycle/time.Duration(totalBytes/minFullNoteSize+2), minInterval)
+	t.interval = interval
 	if since := now.Sub(t.lastRepeat); since < 0 || since > maxRepeatBacklog*interval {
 		t.lastRepeat = now.Add(-interval)
 	}

@@ -9,13 +9,13 @@ const (
 	minSendInterval   = 40 * time.Millisecond // so that a change is sent within 50 ms
 	maxNotesPerSecond = 180
 	maxNoteBurst      = 20          // with the rate, at most 200 in any second
-	idlePollInterval  = time.Second // used when no farms are configured
+	idlePollInterval  = time.Second // used while nothing is queued or due
 )
 
 // Notes returns the notes to send now and the maximum delay until the next call. Each note has at
-// most [MaxNote] bytes and belongs to the caller. Calling earlier sends a change at once, but
-// changes that closely follow it are batched. States take priority over statistics, and anything
-// over the rate limit waits.
+// most [MaxNote] bytes and belongs to the caller. A call after [Store.Changed] sends a change at
+// once, but changes that closely follow it are batched. States take priority over statistics, and
+// anything over the rate limit waits.
 func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,6 +25,9 @@ func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	if since := now.Sub(s.lastNoteSent); since >= 0 && since < minSendInterval {
 		return nil, minSendInterval - since
 	}
+	if len(s.stateQueue)+len(s.statsQueue) > 0 {
+		s.lastQueued = now
+	}
 	out := notePacker{maxNotes: s.sendLimiter.refill(now, s.audience)}
 	s.stateQueue = drainQueue(s.stateQueue, func(e *entity) bool { return s.packUnsentStates(&out, e, now) })
 	s.repeatStates(&out, now)
@@ -33,7 +36,10 @@ func (s *Store) Notes(now time.Time) (payloads [][]byte, again time.Duration) {
 	if s.sendLimiter.tokens -= float64(len(out.notes)); out.notes != nil {
 		s.lastNoteSent = now
 	}
-	return out.notes, minSendInterval
+	if now.Sub(s.lastQueued) < idlePollInterval { // more changes may follow
+		return out.notes, minSendInterval
+	}
+	return out.notes, max(minSendInterval, min(s.stateCursor.untilDue(now), s.statsCursor.untilDue(now)))
 }
 
 // notePacker packs records into a limited number of notes.

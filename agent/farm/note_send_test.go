@@ -288,3 +288,16 @@ func TestEmptyStoreSendsNoNotes(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleStoreIsPolledRarelyAndStillRepeats(t *testing.T) {
+	s := newStore(t, 1, twoFarms())
+	s.must(t, start, say("physical app01 off"))
+	calls, sent := 0, 0
+	for now := start; now.Before(start.Add(time.Minute)); calls++ {
+		notes, again := s.Notes(now)
+		sent, now = sent+len(notes), now.Add(again)
+	}
+	if calls > 120 || sent < int(time.Minute/repeatCycle) {
+		t.Errorf("%d calls and %d notes in a minute", calls, sent)
+	}
+}

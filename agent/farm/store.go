@@ -42,6 +42,7 @@ type Store struct {
 	sendLimiter     noteLimiter
 	audience        Audience
 	lastNoteSent    time.Time
+	lastQueued      time.Time // when Notes last found a change to send
 	scratch         []byte
 
 	stateChanges, stateChangesAtSave uint64 // total, and as of the last save attempt
