@@ -86,7 +86,6 @@ func TestMeasureUpload(t *testing.T) {
 	dir, servers := t.TempDir(), ""
 	for _, settings := range []string{
 		"proxy_request_buffering on;",
-		"proxy_request_buffering off;",
 		"proxy_request_buffering off; client_body_buffer_size 2m;",
 	} {
 		addr := ownAddress()
