@@ -94,7 +94,7 @@ func (x *exchange) relayWithPage(page *errorpage.Page) {
 	x.updateNow()
 }
 
-// forwardStatus returns the status that replaces that of the attempt's fallback URL, or 0.
+// forwardStatus returns the status to send with the page from the attempt's fallback URL, or 0.
 func (x *exchange) forwardStatus() int {
 	if x.at.fallbackURL == nil {
 		return 0

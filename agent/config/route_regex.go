@@ -39,7 +39,7 @@ func (p *parser) checkRegex(s *section, r *Route) {
 // after it, which may make the last one optional.
 var anchoredLiteral = regexp.MustCompile(`^\^([\w/-]+)(.?)`)
 
-// unmatchablePathRegex describes a common mistake in r.PathRegex and its fix, or returns "".
+// unmatchablePathRegex describes a common error in r.PathRegex and its fix, or returns "".
 func (r *Route) unmatchablePathRegex() string {
 	start := ""
 	if m := anchoredLiteral.FindStringSubmatch(r.PathRegex); m != nil && !strings.Contains(r.PathRegex, "|") {

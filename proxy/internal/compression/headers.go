@@ -45,7 +45,7 @@ func (s *Settings) editNotModified(req *h1.Request, res *h1.Response) {
 	if coding == "" {
 		return
 	}
-	res.Length = -1 // it may be that of the uncompressed body
+	res.Length = -1 // it may be the uncompressed length
 	if f := findETag(res); f != nil {
 		marked := markETag(f.Value, coding)
 		for _, line := range headers.Values(&req.Section, h1.IfNoneMatch) {
