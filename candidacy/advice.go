@@ -93,7 +93,7 @@ func (a *adviser) checkHerding() {
 	for i, st := range a.steps {
 		switch {
 		case a.Chain.reordersAfter(i):
-		case st.name == "byRandom" || st.name == "byCapacity" || st.name == "byWater":
+		case slices.Contains([]string{"byRandom", "byRoundRobin", "byCapacity", "byWater"}, st.name):
 			shuffled = true
 		case st.name == "byLogWindow":
 			narrowed = shuffled

@@ -6,7 +6,7 @@ func Builtin() *Registry {
 		off(), addSelf(), removeSelf(),
 		byAge(), byError(), bySubset(),
 		byTraffic(), orElse(),
-		byRandom(), byLogWindow(),
+		byRoundRobin(), byRandom(), byLogWindow(),
 		byCapacity(), byWater(),
 		byLoad(), byCPU(), byBusyChildren(), byCost(), addPrediction(), byStat(),
 		bySlowStart(), byZone(), byLabel(), byHash(),

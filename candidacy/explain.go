@@ -83,10 +83,11 @@ func describeStanding(s *node.Standing, updated, now time.Time) string {
 func roundAge(d time.Duration) string { return max(0, d).Round(time.Second).String() }
 
 // Explain runs the chain like Select and reports what each step did. It uses the request's Rand in
-// the same way, so the same seed gives the same choice.
+// the same way, so the same seed gives the same choice. It does not advance a round robin.
 func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	stages := make([]Stage, 0, len(c.steps))
-	req.precomputed = nil
+	req.precomputed, req.explaining = nil, true
+	defer func() { req.explaining = false }()
 	for i, s := range c.steps {
 		before := slices.Clone(in)
 		note := func(m *node.Member) string {

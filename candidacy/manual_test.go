@@ -88,6 +88,10 @@ var manualExamples = map[string]struct {
 		"Random balancing.",
 		[]string{"byAge 6b", "byRandom"},
 	},
+	"byRoundRobin": {
+		"Weighted round robin.",
+		[]string{"byAge 6b", "byRoundRobin"},
+	},
 	"bySession": {
 		"The application starts its session IDs with the address of its host.",
 		[]string{"bySession PHPSESSID", "auto"},

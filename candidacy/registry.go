@@ -213,8 +213,8 @@ func equivalentStep(name string) string {
 	switch strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name)) {
 	case "leastconn", "leasttime", "leastrequest", "bybusyness":
 		return `"auto"`
-	case "roundrobin", "wrr", "byrequests":
-		return `"byCapacity"`
+	case "roundrobin", "wrr", "byrequests", "staticrr":
+		return `"byRoundRobin"`
 	case "iphash", "source":
 		return `"byHash client"`
 	case "uri", "urihash":

@@ -57,6 +57,7 @@ type Request struct {
 	precomputed     *precomputed   // nil if the leading steps were not precomputed
 	digest          float64        // of the current step; see Step.Digest
 	rankedByTraffic bool           // byTraffic has sorted the candidates
+	explaining      bool           // Chain.Explain is running, so steps must not change state
 	valueBuf        []string       // scratch space for cookie, query and header values
 }
 
