@@ -1,15 +1,11 @@
 package proxy
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"math"
 	"math/rand/v2"
-	"net/http"
-	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,37 +19,28 @@ import (
 // workload is a cluster and its traffic. It runs through real handlers, meters and chains, on the
 // lab's network and simulated clock.
 type workload struct {
-	servers   []serverSpec
-	flows     []flow
-	events    func(after func(seconds float64), servers []*modelServer)
-	fronts    int     // 0: 1
-	from, to  float64 // seconds between which requests are measured; 0: 4 and 22
-	timeout   float64 // of clients; 0: 60
-	agentless bool
+	servers  []serverSpec
+	flows    []flow
+	events   workloadEvents
+	fronts   int     // 0: 1
+	from, to float64 // seconds between which requests are measured; 0: 4 and 22
+	timeout  float64 // of clients; 0: 60
+	sticky   bool    // a cookie keeps each client on its member
+
+	// By default each member has an agent that proxies, and the fronts are other hosts.
+	agentless    bool // the members are static servers
+	announce     bool // the members' agents only send beats
+	memberFronts bool // the first members are the fronts
 
 	leastConn   bool // balance by open connections, without agents on the members
+	randomTies  bool // with leastConn, break ties at random instead of in turn
 	capacity    bool // configure the true capacity
 	unprotected bool
 	released    int // so many members announce no LoadDetail
 }
 
-// serverSpec describes a web server. Requests beyond workers wait in order, and workers beyond
-// cores share them.
-type serverSpec struct {
-	cpus, workers, cores int
-	slowness, thrash     float64
-	connections          int
-}
-
-// flow is a Poisson process of requests with log-normal work.
-type flow struct {
-	kind             string // see modelServer.ServeHTTP
-	rate, work       float64
-	from, to         float64
-	path             string // "": the kind
-	client           string // its address; "": outside the cluster
-	unmeasured, even bool   // even: all requests take the same time
-}
+// workloadEvents changes servers during a run. after waits until a time since the start.
+type workloadEvents = func(after func(seconds float64), servers []*modelServer)
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
@@ -66,331 +53,266 @@ func sleepCtx(ctx context.Context, s float64) bool {
 	return ctx.Err() == nil
 }
 
-// modelServer finishes its work even if the client has left, as PHP does.
-type modelServer struct {
-	serverSpec
-	run                     *workloadRun
-	status, streams, served atomic.Int64
-	absent                  atomic.Bool // it is not a member
-	meter                   *node.Meter
-
-	mu       sync.Mutex
-	progress float64 // work done for each running job since the start
-	at       time.Time
-	running  []modelJob // by end
-	backlog  []modelJob
-	timer    *time.Timer
-}
-
-type modelJob struct {
-	end  float64 // progress at which it is done; in the backlog, its work
-	done chan struct{}
-}
-
-func (s *modelServer) speed() float64 {
-	cores := float64(cmp.Or(s.cores, s.workers))
-	n := max(float64(len(s.running)), cores)
-	return cores / n / (1 + s.thrash*(n-cores)) / cmp.Or(s.slowness, 1)
-}
-
-// change applies f at the present time and schedules the next completion.
-func (s *modelServer) change(f func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.progress, s.at = s.progress+time.Since(s.at).Seconds()*s.speed(), time.Now()
-	f()
-	for ; len(s.running) > 0 && s.running[0].end <= s.progress; s.running = s.running[1:] {
-		close(s.running[0].done)
-	}
-	for ; len(s.backlog) > 0 && len(s.running) < s.workers; s.backlog = s.backlog[1:] {
-		job := modelJob{s.progress + s.backlog[0].end, s.backlog[0].done}
-		i, _ := slices.BinarySearchFunc(s.running, job, func(a, b modelJob) int { return cmp.Compare(a.end, b.end) })
-		s.running = slices.Insert(s.running, i, job)
-	}
-	if len(s.running) > 0 {
-		s.timer.Reset(seconds((s.running[0].end-s.progress)/s.speed()) + time.Microsecond)
-	}
-}
-
-func (s *modelServer) slowBy(factor float64) { s.change(func() { s.slowness = factor }) }
-
-func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var kind string
-	var work float64
-	var measured bool
-	_, _ = fmt.Sscan(r.Header.Get("Job"), &kind, &work, &measured)
-	_, _ = io.Copy(io.Discard, r.Body)
-	if measured {
-		s.served.Add(1)
-	}
-	if status := cmp.Or(int(s.status.Load()), map[string]int{"scan": 404, "broken": 500}[kind]); status != 0 {
-		w.WriteHeader(status)
-		return
-	}
-	ctx, flush := r.Context(), http.NewResponseController(w).Flush
-	if kind == "events" || kind == "tokens" {
-		w.Header().Set("Content-Type", "text/event-stream")
-		_ = flush()
-	}
-	if staysOpen(kind) {
-		s.streams.Add(1)
-		defer s.streams.Add(-1)
-	}
-	switch kind {
-	case "static", "poll": // without a worker
-		sleepCtx(ctx, work)
-	case "events":
-		<-ctx.Done()
-	case "download":
-		for err := error(nil); err == nil; {
-			_, err = w.Write(make([]byte, 64<<10))
-		}
-	case "websocket":
-		c, _, _ := http.NewResponseController(w).Hijack()
-		_, _ = io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
-		_, _ = io.Copy(io.Discard, c)
-	case "nested", "nested-nat": // calls the site through the balancer
-		inner := flow{kind: "page", work: work, unmeasured: true}
-		if kind == "nested" {
-			inner.client = netip.MustParseAddrPort(agentAt(0)).Addr().String()
-		}
-		if !s.run.request(ctx, 0, inner) {
-			w.WriteHeader(500)
-		}
-	default:
-		done := make(chan struct{})
-		s.change(func() { s.backlog = append(s.backlog, modelJob{work, done}) })
-		for {
-			select {
-			case <-done:
-				return
-			case <-ctx.Done():
-				return
-			case <-time.After(250 * time.Millisecond):
-				if kind == "tokens" {
-					_, _ = io.WriteString(w, "data: token\n\n")
-					_ = flush()
-				}
-			}
-		}
-	}
-}
-
-func staysOpen(kind string) bool {
-	return slices.Contains([]string{"events", "poll", "download", "websocket"}, kind)
-}
-
 // workloadResult summarises the measured requests.
 type workloadResult struct {
-	mean, p99, failed float64 // ms, ms, percent
-	lastFailure       float64 // when the last failed request began
-	served, streams   []int   // by server
-	capacities        []float64
-	maxQueue          int
-	demotedFor        float64 // the longest demotion
+	requests        int
+	mean, p99       float64 // ms, of the requests that succeeded or timed out
+	failed          float64 // percent
+	lastFailure     float64 // when the last failed request began
+	served, streams []int   // by server
+	capacities      []float64
+	maxQueue        int
 }
 
 func (r workloadResult) String() string {
-	return fmt.Sprintf("mean %.0f p99 %.0f failed %.1f%% (until %.1f) served %v streams %v capacity %v queue %d demoted %.1f",
-		r.mean, r.p99, r.failed, r.lastFailure, r.served, r.streams, r.capacities, r.maxQueue, r.demotedFor)
+	return fmt.Sprintf("mean %.0f p99 %.0f failed %.1f%% (until %.1f) served %v streams %v capacity %v queue %d",
+		r.mean, r.p99, r.failed, r.lastFailure, r.served, r.streams, r.capacities, r.maxQueue)
 }
 
 type workloadRun struct {
 	workload
 	*lab
-	models []*modelServer
-	result workloadResult // guarded by lab.mu
+	ctx        context.Context // ends with the run
+	begin      time.Time       // of the traffic
+	models     []*modelServer
+	frontAddrs []string
+	idle       []chan *modelConn // by front
+
+	// Guarded by lab.mu.
+	result workloadResult
+	times  []float64 // ms
 }
 
-func workloadFront(i int) string { return fmt.Sprintf("10.0.0.%d:80", 100+i) }
+// elapsed returns the seconds since the traffic began.
+func (w *workloadRun) elapsed() float64 { return time.Since(w.begin).Seconds() }
 
-// request sends one request of the flow and reports whether it succeeded.
-func (w *workloadRun) request(ctx context.Context, front int, f flow) bool {
-	c, err := w.net.dial(ctx, netip.MustParseAddr(cmp.Or(f.client, clientAddr)), workloadFront(front))
-	if err != nil {
-		return false
+// recordRequest records a measured request that has just ended.
+func (w *workloadRun) recordRequest(start float64, ok, timedOut bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.result.requests++
+	if ok || timedOut { // a quick error must not improve the latency
+		w.times = append(w.times, 1000*(w.elapsed()-start))
 	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	const uploadParts, partSize = 10, 10_000
-	method := cmp.Or(map[string]string{"tokens": "POST", "upload": "POST", "post": "POST"}[f.kind], "GET")
-	fmt.Fprintf(c, "%s /%s HTTP/1.1\r\nHost: x\r\nJob: %s %f %v\r\n%s\r\n", method, cmp.Or(f.path, f.kind),
-		f.kind, f.work, !f.unmeasured, map[string]string{
-			"websocket": "Connection: upgrade\r\nUpgrade: websocket\r\n",
-			"events":    "Accept: text/event-stream\r\n",
-			"upload":    fmt.Sprintf("Content-Length: %d\r\n", uploadParts*partSize),
-			"post":      fmt.Sprintf("Content-Length: %d\r\n", uploadParts*partSize),
-		}[f.kind])
-	if f.kind == "post" {
-		_, _ = c.Write(make([]byte, uploadParts*partSize))
+	if !ok {
+		w.result.failed++
+		w.result.lastFailure = max(w.result.lastFailure, start)
 	}
-	for i := 0; f.kind == "upload" && i < uploadParts && sleepCtx(ctx, 0.5); i++ {
-		_, _ = c.Write(make([]byte, partSize))
-	}
-	res, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		return false
-	}
-	if res.StatusCode == 101 || f.kind == "download" {
-		<-ctx.Done()
-	}
-	_, err = io.Copy(io.Discard, res.Body)
-	return err == nil && res.StatusCode == 200
 }
 
-func leastConnections() candidacy.Spec {
+// leastConnections models HAProxy's leastconn, in which members that tie take turns.
+func leastConnections(randomTies bool) candidacy.Spec {
 	return candidacy.Spec{Name: "leastConn", Make: func(*candidacy.Args) candidacy.Step {
+		var mu sync.Mutex
+		turn, lastTurn := 0, map[string]int{}
 		return candidacy.Step{Run: func(req *candidacy.Request, in []*node.Member) []*node.Member {
-			open := func(m *node.Member) int64 { return m.Live.Active() + m.Live.Streams() }
-			req.Rand.Shuffle(len(in), func(i, j int) { in[i], in[j] = in[j], in[i] })
-			slices.SortStableFunc(in, func(a, b *node.Member) int { return cmp.Compare(open(a), open(b)) })
+			if len(in) < 2 {
+				return in
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			open := func(m *node.Member) int64 {
+				if m.Live.Unreachable(req.Now) {
+					return 1e9
+				}
+				return m.Live.Active() + m.Live.Streams()
+			}
+			if randomTies {
+				req.Rand.Shuffle(len(in), func(i, j int) { in[i], in[j] = in[j], in[i] })
+			}
+			slices.SortStableFunc(in, func(a, b *node.Member) int {
+				return cmp.Or(cmp.Compare(open(a), open(b)), cmp.Compare(lastTurn[a.Key], lastTurn[b.Key]))
+			})
+			if turn++; !randomTies {
+				lastTurn[in[0].Key] = turn
+			}
 			return in
 		}}
 	}}
 }
 
-// start starts the servers and agents, and their beats and snapshots until ctx ends.
-func (w *workloadRun) start(ctx context.Context, seed uint64) {
-	w.reg = candidacy.Builtin()
-	chain := w.chain(candidacy.DefaultChain()...)
+// modelAgent stands in for package agent.
+type modelAgent struct {
+	server  *modelServer     // nil unless it is a member
+	chain   *candidacy.Chain // nil unless it is a front
+	live    *node.LiveSet
+	snap    atomic.Pointer[node.Snapshot]
+	refused atomic.Bool // the last connection to the server failed
+	beatNow atomic.Bool
+}
+
+// newChain returns the chain for one front.
+func (w *workloadRun) newChain() *candidacy.Chain {
+	steps := candidacy.DefaultChain()
 	if w.leastConn {
-		w.reg, w.agentless = candidacy.NewRegistry(leastConnections()), true
-		chain = w.chain("leastConn")
+		steps = []string{"leastConn"}
 	}
-	type agent struct {
-		server *modelServer // nil for a front
-		live   *node.LiveSet
-		snap   atomic.Pointer[node.Snapshot]
+	if w.sticky {
+		steps = slices.Concat([]string{"bySession"}, steps, []string{"addSession"})
 	}
-	var agents []*agent
-	add := func(name, addr string, s *modelServer, site *Site) {
-		w.addNode(name, addr)
-		a, h, next := &agent{server: s, live: node.NewLiveSet()}, w.agent(name, addr, site), new(atomic.Uint64)
-		next.Store(node.Mix(seed<<8 + uint64(len(agents))))
-		h.cfg.Snapshot, h.cfg.Done, h.cfg.Seed = a.snap.Load, nil, func() uint64 { return node.Mix(next.Add(1)) }
-		agents = append(agents, a)
+	return w.chain(steps...)
+}
+
+// startAgent starts the agent of a member, a front or both.
+func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool, seed uint64) *modelAgent {
+	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &Site{}
+	if s != nil && w.announce {
+		w.addNode(name, s.addr).Direct = true // its meter is read, but sees no requests
+		return a
 	}
+	if s != nil {
+		site.Origins = []*Origin{{
+			Farm: "web", URL: mustURL("http://" + s.addr), Meter: s.meter, Reach: Reach{Conns: s.connections},
+			Ready:         func() (bool, string) { return !a.refused.Load(), "down" },
+			ConnectFailed: func() { a.refused.Store(true); a.beatNow.Store(true) },
+		}}
+	}
+	if isFront {
+		a.chain = w.newChain()
+		site.Routes = w.routes(Route{Farm: "web", Chain: a.chain})
+		w.frontAddrs, w.idle = append(w.frontAddrs, addr), append(w.idle, make(chan *modelConn, 64))
+	}
+	w.addNode(name, addr)
+	h, next := w.agent(name, addr, site), new(atomic.Uint64)
+	next.Store(node.Mix(seed<<8 + uint64(len(w.nodes)-1)))
+	h.cfg.Snapshot, h.cfg.Done, h.cfg.Seed = a.snap.Load, nil, func() uint64 { return node.Mix(next.Add(1)) }
+	return a
+}
+
+// sendBeat replaces node i with its agent's next announcement.
+func (w *workloadRun) sendBeat(i int, a *modelAgent) {
+	n := *w.nodes[i]
+	n.Sequence, n.Heard, w.nodes[i] = n.Sequence+1, time.Now(), &n
+	if a.chain != nil {
+		n.Stats.Dispatched = 1
+	}
+	if a.server == nil {
+		return
+	}
+	if snap := a.snap.Load(); snap != nil {
+		a.server.meter.SetFarm(snap.Farm("web"))
+	}
+	a.refused.Store(a.server.down.Load())
+	n.Services = []node.Service{{Farm: "web", Ready: !a.server.absent.Load() && !a.refused.Load()}}
+	if a.server.meter.Read(&n.Services[0], n.Heard); i < w.released {
+		n.Services[0].LoadDetail = node.LoadDetail{}
+	}
+	w.result.maxQueue = max(w.result.maxQueue, n.Services[0].Queued)
+}
+
+// startCluster starts the servers and agents, and their beats and snapshots.
+func (w *workloadRun) startCluster(seed uint64) {
+	w.reg = candidacy.Builtin()
+	w.reg.Add(leastConnections(w.randomTies))
+	w.agentless = w.agentless || w.leastConn
+	var agents []*modelAgent // in the order of w.nodes
+	var physicals []node.Physical
 	for i, spec := range w.servers {
-		own := origin("web", originAt(i))
-		s := &modelServer{serverSpec: spec, run: w, meter: own.Meter, at: time.Now()}
-		s.timer = time.AfterFunc(time.Hour, func() { s.change(func() {}) })
-		w.models, own.Reach.Conns = append(w.models, s), spec.connections
-		w.serve(originAt(i), s)
+		s := &modelServer{
+			workerPool: newWorkerPool(spec), second: newWorkerPool(serverSpec{workers: spec.secondPool}),
+			run: w, addr: originAt(i), meter: node.NewMeter(4, time.Now()),
+		}
+		s.startServer()
+		w.models = append(w.models, s)
 		options := node.MeterOptions{Slots: float64(spec.cpus), Learn: true, Protect: !w.unprotected, Connections: spec.connections}
 		if w.capacity {
 			options.Slots, options.Learn = float64(cmp.Or(spec.cores, spec.workers)), false
 		}
-		if s.meter.Configure(options, time.Now()); !w.agentless {
-			add(fmt.Sprint("m", i), agentAt(i), s, &Site{Origins: []*Origin{own}})
+		s.meter.Configure(options, time.Now())
+		if name := fmt.Sprint("m", i); w.agentless {
+			physicals = append(physicals, node.Physical{Farm: "web", Name: name, URL: mustURL("http://" + s.addr)})
+		} else {
+			agents = append(agents, w.startAgent(name, agentAt(i), s, w.memberFronts && i < w.fronts, seed))
 		}
 	}
-	for i := range w.fronts {
-		add(fmt.Sprint("f", i), workloadFront(i), nil, &Site{Routes: w.routes(Route{Farm: "web", Chain: chain})})
-	}
-	beat := func(i int) {
-		n, a := *w.nodes[i], agents[i]
-		n.Sequence, n.Heard, w.nodes[i] = n.Sequence+1, time.Now(), &n
-		if a.server == nil {
-			n.Stats.Dispatched = 1
-			return
-		}
-		if snap := a.snap.Load(); snap != nil {
-			a.server.meter.SetFarm(snap.Farm("web"))
-		}
-		n.Services = []node.Service{{Farm: "web", Ready: !a.server.absent.Load()}}
-		if a.server.meter.Read(&n.Services[0], n.Heard); i < w.released {
-			n.Services[0].LoadDetail = node.LoadDetail{}
-		}
-		w.result.maxQueue = max(w.result.maxQueue, n.Services[0].Queued)
+	for i := len(w.frontAddrs); i < w.fronts; i++ {
+		agents = append(agents, w.startAgent(fmt.Sprint("f", i), fmt.Sprintf("10.0.0.%d:80", 100+i), nil, true, seed))
 	}
 	step := func(tick int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.phys = nil
-		for i, s := range w.models {
-			if w.agentless && !s.absent.Load() {
-				w.addPhysical("web", fmt.Sprint("m", i), "http://"+originAt(i))
+		for i, p := range physicals {
+			if s := w.models[i]; !s.absent.Load() && !s.down.Load() { // as with a health check
+				w.phys = append(w.phys, p)
 			}
 		}
-		for i := range agents {
-			if tick == 0 || (tick+3*i)%10 == 0 {
-				beat(i)
+		beatsAt := func(i, tick int) bool { return tick == 0 || (tick+3*i)%10 == 0 }
+		for i, a := range agents {
+			if a.beatNow.Swap(false) || beatsAt(i, tick) {
+				w.sendBeat(i, a)
 			}
 		}
 		for i, a := range agents {
-			snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: w.nodes[i].ID, Nodes: w.nodes, Physicals: w.phys, Live: a.live})
-			chain.Prepare(snap.Farm("web"), snap.Taken)
-			a.snap.Store(snap)
-			for _, m := range snap.Farm("web").Members {
-				if !m.Demoted.IsZero() {
-					w.result.demotedFor = max(w.result.demotedFor, time.Since(m.Demoted).Seconds())
-				}
+			if a.chain == nil && tick > 0 && !beatsAt(i, tick+1) {
+				continue // a member needs a new snapshot only for its next beat
 			}
+			snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: w.nodes[i].ID, Nodes: w.nodes, Physicals: w.phys, Live: a.live})
+			if f := snap.Farm("web"); f != nil && a.chain != nil {
+				a.chain.Prepare(f, snap.Taken)
+			}
+			a.snap.Store(snap)
 		}
 	}
 	step(0)
 	go func() {
-		for tick := 1; sleepCtx(ctx, 0.1); tick++ {
+		for tick := 1; sleepCtx(w.ctx, 0.1); tick++ {
 			step(tick)
 		}
 	}()
+}
+
+// runClients runs the flows, and returns when every client without a stream has finished.
+func (w *workloadRun) runClients(seed uint64) {
+	var clients sync.WaitGroup
+	for i, f := range w.flows {
+		clients.Go(func() {
+			rng, end := rand.New(rand.NewPCG(seed, uint64(i))), cmp.Or(f.to, w.to)
+			for at := f.from + rng.ExpFloat64()/f.rate; at < end; at += rng.ExpFloat64() / f.rate {
+				time.Sleep(seconds(at - w.elapsed()))
+				for range 1 + f.together {
+					c := &modelClient{flow: f, run: w, front: rng.IntN(w.fronts), rng: rand.New(rand.NewPCG(seed, rng.Uint64()))}
+					if staysOpen(f.kind) {
+						go c.holdStream()
+					} else {
+						clients.Go(c.visitSite)
+					}
+				}
+			}
+		})
+	}
+	clients.Wait()
 }
 
 // play runs the workload. The same seed gives the same requests.
 func (w workload) play(t *testing.T, seed uint64) (result workloadResult) {
 	w.fronts, w.from, w.to = cmp.Or(w.fronts, 1), cmp.Or(w.from, 4), cmp.Or(w.to, 22)
 	inLab(t, func(t *testing.T, l *lab) {
-		run, ctx := &workloadRun{workload: w, lab: l}, t.Context()
-		run.start(ctx, seed)
+		run := &workloadRun{workload: w, lab: l, ctx: t.Context()}
+		run.startCluster(seed)
 		time.Sleep(3 * time.Second)
-		begin := time.Now()
+		run.begin = time.Now()
 		if w.events != nil {
-			go w.events(func(s float64) { sleepCtx(ctx, s-time.Since(begin).Seconds()) }, run.models)
-		}
-		var clients sync.WaitGroup
-		var times []float64
-		client := func(front int, f flow) {
-			start := time.Now()
-			ctx, cancel := context.WithTimeout(ctx, seconds(cmp.Or(w.timeout, 60)))
-			defer cancel()
-			if ok := run.request(ctx, front, f); !f.unmeasured {
-				l.mu.Lock()
-				defer l.mu.Unlock()
-				if times = append(times, time.Since(start).Seconds()*1000); !ok {
-					run.result.failed++
-					run.result.lastFailure = max(run.result.lastFailure, start.Sub(begin).Seconds())
+			go w.events(func(at float64) {
+				if !sleepCtx(run.ctx, at-run.elapsed()) {
+					runtime.Goexit() // skip the events after the end
 				}
-			}
+			}, run.models)
 		}
-		for i, f := range w.flows {
-			clients.Go(func() {
-				rng := rand.New(rand.NewPCG(seed, uint64(i)))
-				for time.Sleep(seconds(f.from)); sleepCtx(ctx, rng.ExpFloat64()/f.rate) && time.Since(begin) < seconds(cmp.Or(f.to, w.to)); {
-					one, front := f, rng.IntN(w.fronts)
-					one.unmeasured = f.unmeasured || staysOpen(f.kind) || time.Since(begin) < seconds(w.from)
-					if !f.even {
-						one.work *= math.Exp(0.55*rng.NormFloat64() - 0.55*0.55/2)
-					}
-					if staysOpen(f.kind) {
-						go func() {
-							for run.request(ctx, front, one) { // a poll asks again
-							}
-						}()
-					} else {
-						clients.Go(func() { client(front, one) })
-					}
-				}
-			})
-		}
-		clients.Wait()
+		run.runClients(seed)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		result = run.result
-		slices.Sort(times)
-		for _, ms := range times {
-			result.mean += ms / float64(len(times))
+		if result = run.result; result.requests == 0 {
+			t.Fatal("no request was measured")
 		}
-		result.p99, result.failed = times[len(times)*99/100], 100*result.failed/float64(len(times))
+		result.failed *= 100 / float64(result.requests)
+		slices.Sort(run.times)
+		for _, ms := range run.times {
+			result.mean += ms / float64(len(run.times))
+		}
+		if len(run.times) > 0 {
+			result.p99 = run.times[len(run.times)*99/100]
+		}
 		for _, s := range run.models {
 			result.served = append(result.served, int(s.served.Load()))
 			result.streams = append(result.streams, int(s.streams.Load()))

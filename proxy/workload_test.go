@@ -13,8 +13,6 @@ func (f flow) during(from, to float64) flow { f.from, f.to = from, to; return f 
 // crowd is about n clients that connect within four seconds and stay.
 func crowd(kind string, n float64) flow { return flow{kind: kind, rate: n / 4, work: 20, to: 4} }
 
-type workloadEvents = func(after func(float64), s []*modelServer)
-
 // withStatus makes the first n servers return the status at once between two times.
 func withStatus(n int, status int64, from, to float64) workloadEvents {
 	return func(after func(float64), all []*modelServer) {
@@ -105,7 +103,7 @@ var workloads = map[string]workload{
 	},
 	"chatty-polls": { // enough polls return at once to make their path look like work
 		servers: fourEqual,
-		flows:   []flow{browsing, crowd("poll", 400), {kind: "static", path: "poll", rate: 30, work: 0.005, unmeasured: true}},
+		flows:   []flow{browsing, crowd("poll", 400), {kind: "static", paths: "/poll", rate: 30, work: 0.005, unmeasured: true}},
 		events:  firstJoinsLate, from: 6,
 	},
 	"downloads": {
@@ -169,7 +167,7 @@ var workloads = map[string]workload{
 	},
 	"burst-of-posts": {
 		servers: fourEqual,
-		flows:   []flow{pages(48, 0.2), {kind: "post", path: "page", rate: 100, work: 0.2, from: 5, to: 9}}, to: 14,
+		flows:   []flow{pages(48, 0.2), {kind: "post", paths: "/page", rate: 100, work: 0.2, from: 5, to: 9}}, to: 14,
 	},
 	"overload": {
 		servers: fourEqual,

@@ -1,0 +1,233 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// serverSpec describes a web server. Requests beyond workers wait in order, and workers beyond
+// cores share them.
+type serverSpec struct {
+	cpus, workers, cores int
+	slowness, thrash     float64
+	connections          int
+	secondPool           int // workers for requests of the kind "pooled"
+}
+
+// workerPool runs jobs on the simulated clock. Like PHP, it finishes a job whose client has left.
+type workerPool struct {
+	serverSpec
+
+	mu       sync.Mutex
+	paused   bool
+	coldness float64 // the next job takes 1 + coldness times as long
+	progress float64 // work done for each running job since the start
+	at       time.Time
+	running  []modelJob // by end
+	backlog  []modelJob
+	timer    *time.Timer
+}
+
+type modelJob struct {
+	end  float64 // progress at which it is done; in the backlog, its work
+	done chan struct{}
+}
+
+func newWorkerPool(spec serverSpec) *workerPool {
+	p := &workerPool{serverSpec: spec, at: time.Now()}
+	p.timer = time.AfterFunc(time.Hour, func() { p.change(func() {}) })
+	return p
+}
+
+func (p *workerPool) speed() float64 {
+	if p.paused || len(p.running) == 0 {
+		return 0
+	}
+	cores := float64(cmp.Or(p.cores, p.workers))
+	n := max(float64(len(p.running)), cores)
+	return cores / n / (1 + p.thrash*(n-cores)) / cmp.Or(p.slowness, 1)
+}
+
+// change applies f at the present time and schedules the next completion.
+func (p *workerPool) change(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.progress, p.at = p.progress+time.Since(p.at).Seconds()*p.speed(), time.Now()
+	f()
+	for ; len(p.running) > 0 && p.running[0].end <= p.progress; p.running = p.running[1:] {
+		close(p.running[0].done)
+	}
+	for ; len(p.backlog) > 0 && len(p.running) < p.workers; p.backlog = p.backlog[1:] {
+		job := modelJob{p.progress + p.backlog[0].end, p.backlog[0].done}
+		i, _ := slices.BinarySearchFunc(p.running, job, func(a, b modelJob) int { return cmp.Compare(a.end, b.end) })
+		p.running = slices.Insert(p.running, i, job)
+	}
+	if p.speed() > 0 {
+		p.timer.Reset(seconds((p.running[0].end-p.progress)/p.speed()) + time.Microsecond)
+	}
+}
+
+// submitJob returns a channel that is closed when the work is done.
+func (p *workerPool) submitJob(work float64) <-chan struct{} {
+	done := make(chan struct{})
+	p.change(func() {
+		p.backlog = append(p.backlog, modelJob{work * (1 + p.coldness), done})
+		p.coldness *= 0.97 // caches and compilers warm up by use
+	})
+	return done
+}
+
+func (p *workerPool) slowBy(factor float64) { p.change(func() { p.slowness = factor }) }
+func (p *workerPool) pauseWork()            { p.change(func() { p.paused = true }) }
+func (p *workerPool) resumeWork()           { p.change(func() { p.paused = false }) }
+func (p *workerPool) clearCaches()          { p.change(func() { p.coldness = 9 }) }
+
+// modelServer is a web server with an application behind it.
+type modelServer struct {
+	*workerPool
+	second *workerPool
+	run    *workloadRun
+	addr   string
+	meter  *node.Meter
+
+	status          atomic.Int64 // if not 0, every request gets this status at once
+	appStatus       atomic.Int64 // like status, but static files still work
+	lacksAssets     atomic.Bool  // requests of the kind "new-asset" get 404
+	absent          atomic.Bool  // it is not a member
+	down            atomic.Bool  // it refuses connections
+	streams, served atomic.Int64
+
+	stop func() // set by startServer
+}
+
+func (s *modelServer) startServer() {
+	life, endStreams := context.WithCancel(s.run.ctx)
+	srv := &http.Server{Handler: s, BaseContext: func(net.Listener) context.Context {
+		return context.WithValue(context.Background(), serverLifetimeKey{}, life)
+	}}
+	ln := s.run.net.listen(s.addr)
+	go func() { _ = srv.Serve(ln) }()
+	context.AfterFunc(s.run.ctx, func() { _ = srv.Close() })
+	s.stop = func() {
+		endStreams()
+		_ = srv.Shutdown(life) // returns at once, because life has ended
+	}
+	s.down.Store(false)
+}
+
+// serverLifetimeKey is the key of a context that ends when the server stops.
+type serverLifetimeKey struct{}
+
+// stopServer closes the listener and the streams, and lets other requests finish.
+func (s *modelServer) stopServer() {
+	s.down.Store(true)
+	s.stop()
+}
+
+// faultStatus returns the status with which the server fails a kind of request, or 0.
+func (s *modelServer) faultStatus(kind string) int {
+	switch {
+	case kind == "new-asset" && s.lacksAssets.Load():
+		return http.StatusNotFound
+	case kind == "static", kind == "new-asset":
+		return int(s.status.Load())
+	case kind == "scan":
+		return cmp.Or(int(s.status.Load()), http.StatusNotFound)
+	case kind == "broken":
+		return cmp.Or(int(s.status.Load()), http.StatusInternalServerError)
+	}
+	return int(cmp.Or(s.status.Load(), s.appStatus.Load()))
+}
+
+// ServeHTTP does what the Job header describes: kind, work, status, and whether it is measured.
+func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	job := strings.Fields(r.Header.Get("Job"))
+	kind := job[0]
+	work, _ := strconv.ParseFloat(job[1], 64)
+	status, _ := strconv.Atoi(job[2])
+	_, _ = io.Copy(io.Discard, r.Body)
+	if job[3] == "true" {
+		s.served.Add(1)
+	}
+	if status := s.faultStatus(kind); status != 0 {
+		w.Header().Set("Wrong", "yes") // lets the client recognise a wrong 200
+		w.WriteHeader(status)
+		return
+	}
+	ctx, flush := r.Context(), http.NewResponseController(w).Flush
+	if kind == "events" || kind == "tokens" {
+		w.Header().Set("Content-Type", "text/event-stream")
+		_ = flush()
+	}
+	if staysOpen(kind) {
+		s.streams.Add(1)
+		defer s.streams.Add(-1)
+		var cancel func()
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(ctx.Value(serverLifetimeKey{}).(context.Context), cancel)()
+	}
+	switch kind {
+	case "static", "new-asset", "poll": // without a worker
+		sleepCtx(ctx, work)
+	case "events":
+		<-ctx.Done()
+	case "download":
+		for err := error(nil); err == nil; {
+			_, err = w.Write(make([]byte, 64<<10))
+		}
+	case "websocket":
+		c, _, _ := http.NewResponseController(w).Hijack()
+		context.AfterFunc(ctx, func() { _ = c.Close() })
+		_, _ = io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+		_, _ = io.Copy(io.Discard, c)
+	case "nested", "nested-nat": // calls the site through the balancer
+		inner := &modelClient{flow: flow{kind: "page"}, run: s.run}
+		if kind == "nested" {
+			inner.client = netip.MustParseAddrPort(agentAt(0)).Addr().String()
+		}
+		if !inner.sendRequest(ctx, "/page", work, false) {
+			status = http.StatusInternalServerError
+		}
+	case "tokens":
+		for done := s.submitJob(work); ; {
+			select {
+			case <-done:
+				return
+			case <-ctx.Done():
+				return
+			case <-time.After(250 * time.Millisecond):
+				_, _ = io.WriteString(w, "data: token\n\n")
+				_ = flush()
+			}
+		}
+	default:
+		pool := s.workerPool
+		if kind == "pooled" {
+			pool = s.second
+		}
+		select {
+		case <-pool.submitJob(work):
+		case <-ctx.Done():
+		}
+	}
+	if status != 0 {
+		w.WriteHeader(status)
+	}
+}
+
+func staysOpen(kind string) bool {
+	return slices.Contains([]string{"events", "poll", "download", "websocket"}, kind)
+}
