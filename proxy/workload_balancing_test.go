@@ -1,8 +1,8 @@
 package proxy
 
 import (
+	"cmp"
 	"flag"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,8 +10,8 @@ import (
 
 var workloadSeed = flag.Uint64("workload.seed", 1, "seed of the requests in TestWorkload*")
 
-// forWorkloads plays each named workload with three fronts, and passes the result to check. A name
-// may end in "/agentless" or "/older" for members without an agent or without load details.
+// forWorkloads plays each named workload and passes the result to check. The default is three
+// fronts. A name may end in "/agentless" or "/older" for members without an agent or load details.
 //
 // Goroutine scheduling changes the results a little, so the bounds are looser than typical results.
 func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, workloadResult)) {
@@ -19,8 +19,11 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			base, variant, _ := strings.Cut(name, "/")
-			w := workloads[base]
-			if w.fronts, w.agentless = 3, variant == "agentless"; variant == "older" {
+			w, ok := workloads[base]
+			if !ok {
+				w = mixedWorkloads[base]
+			}
+			if w.fronts, w.agentless = cmp.Or(w.fronts, 3), variant == "agentless"; variant == "older" {
 				w.released = 2
 			}
 			got := w.play(t, *workloadSeed)
@@ -32,7 +35,7 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 
 // inFullSuite returns names if BACKHAND_TEST=all.
 func inFullSuite(names string) string {
-	if os.Getenv("BACKHAND_TEST") != "all" {
+	if !isFullSuite() {
 		return ""
 	}
 	return " " + names

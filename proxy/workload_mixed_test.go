@@ -1,0 +1,198 @@
+package proxy
+
+import (
+	"slices"
+	"testing"
+)
+
+const (
+	sitePaths     = "/ / /about /post/* /post/* /api/items/# /*/* /index.php?p=#"
+	newAssetPaths = "/assets/app.3f9c2e.js /assets/style.81ab07.css"
+)
+
+func sitePages(rate, work float64) flow { return pages(rate, work).withPaths(sitePaths) }
+
+func staticFiles(rate float64) flow {
+	return flow{kind: "static", rate: rate, work: 0.002, unmeasured: true}
+}
+
+func (f flow) withPaths(paths string) flow { f.paths = paths; return f }
+
+// pauseInTurn pauses one of n servers after the other during the first minute.
+func pauseInTurn(n int, every, length float64) workloadEvents {
+	var events []serverEvent
+	for i := range int(60 / every) {
+		at := float64(i+1) * every
+		events = append(events,
+			serverEvent{at, i % n, (*modelServer).pauseWork}, serverEvent{at + length, i % n, (*modelServer).resumeWork})
+	}
+	return scheduleEvents(events...)
+}
+
+// mixedWorkloads are ordinary sites that mislead a policy which trusts response times.
+var mixedWorkloads = map[string]workload{
+	"app-down": { // php-fpm is dead on one member, and its nginx still serves static files
+		servers: fourEqual, flows: []flow{sitePages(3, 0.2), staticFiles(57)},
+		events: scheduleEvents(serverEvent{3, 0, setAppStatus(502)}), fronts: 1, timeout: 10, to: 34,
+	},
+	"default-page": { // one member returns a default page with 200 at once; 10% load
+		servers: sixEqual, flows: []flow{sitePages(12, 0.2)},
+		events: scheduleEvents(serverEvent{3, 0, setStatus(200)}), fronts: 1, timeout: 10,
+	},
+	"busy-default-page": { // 50% load
+		servers: sixEqual, flows: []flow{sitePages(60, 0.2)},
+		events: scheduleEvents(serverEvent{3, 0, setStatus(200)}), fronts: 1, timeout: 10,
+	},
+	"sticky-poller": { // users log in beside a tab that polls a cheap path, and then begin to work
+		servers: servers(4, serverSpec{cpus: 2, workers: 2}),
+		flows: []flow{
+			{kind: "page", paths: sitePaths, rate: 4, work: 0.2, from: 2, to: 14, more: untilEnd, think: 1.6, wake: 14},
+			{kind: "static", paths: "/api/status", rate: 2, work: 0.002, to: 1, more: untilEnd, think: 0.1, unmeasured: true},
+		},
+		sticky: true, fronts: 1, timeout: 10, from: 14, to: 28,
+	},
+	"page-cache": { // five in six pages come from a cache; only the misses are measured
+		servers: servers(4, serverSpec{cpus: 8, workers: 2}),
+		flows:   []flow{pages(9, 0.4).withPaths("/post/*"), staticFiles(45).withPaths("/post/*")},
+		fronts:  1, timeout: 10, to: 34,
+	},
+	"fan-out": { // a page makes four calls at once, and each member has one worker
+		servers: servers(4, serverSpec{cpus: 8, workers: 1}),
+		flows:   []flow{{kind: "page", paths: "/api/items/#", rate: 0.5, work: 0.3, together: 3}, staticFiles(10)},
+		fronts:  1, timeout: 10, to: 44,
+	},
+
+	"cold-deploy": { // the members restart one after the other, and warm up by use
+		servers: servers(2, ordinary), flows: []flow{sitePages(24, 0.1)},
+		events: scheduleEvents(
+			serverEvent{2, 0, (*modelServer).stopServer}, serverEvent{3, 0, startCold},
+			serverEvent{17, 1, (*modelServer).stopServer}, serverEvent{18, 1, startCold}),
+		fronts: 1, timeout: 10, from: 17, to: 28,
+	},
+	"new-assets": { // one member lacks the files of a new release; only pages are measured
+		servers: servers(2, serverSpec{cpus: 8, workers: 2}),
+		flows: []flow{
+			sitePages(12, 0.2),
+			{kind: "new-asset", paths: newAssetPaths, rate: 3, work: 0.002, from: 4, more: 3, think: 0.02, unmeasured: true},
+		},
+		events: scheduleEvents(serverEvent{4, 1, setLacksAssets(true)}), fronts: 1, timeout: 10, to: 34,
+	},
+	"long-pause": { // each member stops for 2 s every 10 s
+		servers: servers(2, ordinary), flows: []flow{sitePages(40, 0.1)},
+		events: pauseInTurn(2, 5, 2), fronts: 1, timeout: 10, to: 34,
+	},
+
+	"job-runners": { // 50 clients in a loop share four workers; in order, a request takes 2.5 s
+		servers: servers(2, serverSpec{cpus: 2, workers: 2}),
+		flows: []flow{
+			sitePages(8, 0.2).during(0, 8),
+			{kind: "page", paths: "/api/jobs/#", rate: 25, work: 0.2, from: 8, to: 10, more: untilEnd},
+		},
+		fronts: 1, timeout: 5, from: 10, to: 30,
+	},
+	"login-storm": { // logins overload a pool that pages do not use; only pages are measured
+		servers: servers(2, serverSpec{cpus: 2, workers: 1000, secondPool: 2}),
+		flows: []flow{
+			sitePages(16, 0.15),
+			{kind: "pooled", paths: "/login", body: 200, rate: 2, work: 0.4, unmeasured: true},
+			{kind: "pooled", paths: "/login", body: 200, rate: 15, work: 0.4, from: 8, to: 18, unmeasured: true},
+		},
+		fronts: 1, timeout: 10, to: 24,
+	},
+	"long-stall": { // all members stop for 8 s, as behind a database lock
+		servers: fourEqual, flows: []flow{sitePages(64, 0.1)},
+		events: scheduleEvents(
+			serverEvent{8, allServers, (*modelServer).pauseWork}, serverEvent{16, allServers, (*modelServer).resumeWork}),
+		fronts: 1, timeout: 5, to: 34,
+	},
+
+	"twelve-fronts": {servers: twoSlow, flows: []flow{sitePages(75, 0.2)}, fronts: 12, timeout: 10},
+}
+
+func TestWorkloadsWithADeadApplication(t *testing.T) {
+	forWorkloads(t, "app-down"+inFullSuite("app-down/agentless"), func(t *testing.T, _ workload, got workloadResult) {
+		if got.failed >= 8 {
+			t.Error("want under 8% of the pages to fail")
+		}
+	})
+}
+
+func TestWorkloadsWithADefaultPage(t *testing.T) {
+	names := "default-page default-page/agentless busy-default-page" + inFullSuite("busy-default-page/agentless")
+	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
+		if limit := 1.3 * 100 / float64(len(w.servers)); got.failed > limit {
+			t.Errorf("want at most %.1f%% on the member with the default page, 1.3 times its share", limit)
+		}
+	})
+}
+
+// checkNoWorse fails the test if the default chain has a confirmed loss to least connections.
+func checkNoWorse(t *testing.T, w workload, got workloadResult) {
+	t.Helper()
+	// One seed can hide a loss, so the full suite always plays the others if it can afford to.
+	if !isFullSuite() || hasRaceDetector() {
+		baseline := w
+		baseline.leastConn = true
+		base := baseline.play(t, *workloadSeed)
+		if worse, _ := (policyComparison{got, base, base}).judgeResults(); !worse {
+			return
+		}
+	}
+	c, confirmed := w.confirmLoss(t)
+	if t.Log("three more seeds:", c); confirmed {
+		t.Error("worse than least connections")
+	}
+}
+
+func TestWorkloadsWithMixedRequests(t *testing.T) {
+	names := "sticky-poller fan-out" +
+		inFullSuite("page-cache sticky-poller/agentless fan-out/agentless page-cache/agentless")
+	forWorkloads(t, names, checkNoWorse)
+}
+
+func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
+	names := "cold-deploy new-assets" +
+		inFullSuite("long-pause cold-deploy/agentless new-assets/agentless long-pause/agentless")
+	forWorkloads(t, names, checkNoWorse)
+}
+
+// Overload protection is part of the member's agent, so these have no agentless variant.
+func TestWorkloadsWithLongQueues(t *testing.T) {
+	forWorkloads(t, "job-runners login-storm", checkNoWorse)
+}
+
+func TestWorkloadsWithACommonStall(t *testing.T) {
+	forWorkloads(t, inFullSuite("long-stall long-stall/agentless"), func(t *testing.T, w workload, got workloadResult) {
+		if got.maxQueue > 0 {
+			t.Error("the stall triggered overload protection")
+		}
+		checkNoWorse(t, w, got)
+	})
+}
+
+func TestWorkloadsWithManyFronts(t *testing.T) {
+	forWorkloads(t, inFullSuite("twelve-fronts"), func(t *testing.T, w workload, got workloadResult) {
+		w.leastConn = true
+		checkMean(t, got, w, 0.72)
+	})
+}
+
+func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
+	if !isFullSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all")
+	}
+	const load, work = 0.85, 0.4
+	w, capacity := workload{fronts: 4, from: 10, to: 40, announce: true}, 0.0
+	for i, cpus := range slices.Repeat([]int{2, 4, 4, 8}, 6) {
+		s := serverSpec{cpus: cpus, workers: cpus, slowness: 1}
+		if i%5 == 0 {
+			s.slowness = 3
+		}
+		w.servers, capacity = append(w.servers, s), capacity+float64(cpus)/s.slowness
+	}
+	w.flows = []flow{sitePages(load*capacity/work, work)}
+	got := w.play(t, *workloadSeed)
+	t.Log(got)
+	w.announce = false
+	checkMean(t, got, w, 1.07)
+}
