@@ -10,10 +10,19 @@ import (
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
-// hasRaceDetector reports whether the test was built with -race, which slows the lab about tenfold.
-func hasRaceDetector() bool {
+// isLongSuite reports whether this is the full suite without the race detector, under which the
+// comparisons of policies would take minutes.
+func isLongSuite() bool {
 	info, _ := debug.ReadBuildInfo()
-	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	return isFullSuite() && !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// inLongSuite returns names if isLongSuite.
+func inLongSuite(names string) string {
+	if !isLongSuite() {
+		return ""
+	}
+	return " " + names
 }
 
 // playSeeds plays n seeds. It returns the total of requests, and the average mean, p99 and failed.
@@ -31,19 +40,23 @@ func (w workload) playSeeds(t *testing.T, first uint64, n int) (all workloadResu
 // policyComparison holds the results of the default chain and of least connections.
 type policyComparison struct{ got, inTurn, atRandom workloadResult }
 
-// compareWithLeastConn plays n seeds with each policy.
-func (w workload) compareWithLeastConn(t *testing.T, first uint64, n int) (c policyComparison) {
-	c.got = w.playSeeds(t, first, n)
+// compareWithLeastConn plays the n seeds that gave the result got with least connections.
+func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first uint64, n int) policyComparison {
 	w.leastConn = true
-	c.inTurn = w.playSeeds(t, first, n)
-	w.randomTies = true
-	c.atRandom = w.playSeeds(t, first, n)
+	base := w.playSeeds(t, first, n)
+	c := policyComparison{got, base, base}
+	// A result that is level with one baseline is level with both, which saves the second.
+	if worse, better := c.judgeResults(); worse || better {
+		w.randomTies = true
+		c.atRandom = w.playSeeds(t, first, n)
+	}
 	return c
 }
 
 // confirmLoss repeats a comparison that used the first seed with three other seeds.
 func (w workload) confirmLoss(t *testing.T) (c policyComparison, confirmed bool) {
-	c = w.compareWithLeastConn(t, *workloadSeed+1, 3)
+	first, n := *workloadSeed+1, 3
+	c = w.compareWithLeastConn(t, w.playSeeds(t, first, n), first, n)
 	worse, _ := c.judgeResults()
 	return c, worse
 }

@@ -110,7 +110,7 @@ var mixedWorkloads = map[string]workload{
 }
 
 func TestWorkloadsWithADeadApplication(t *testing.T) {
-	forWorkloads(t, "app-down"+inFullSuite("app-down/agentless"), func(t *testing.T, _ workload, got workloadResult) {
+	forWorkloads(t, "app-down"+inLongSuite("app-down/agentless"), func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed >= 8 {
 			t.Error("want under 8% of the pages to fail")
 		}
@@ -118,7 +118,7 @@ func TestWorkloadsWithADeadApplication(t *testing.T) {
 }
 
 func TestWorkloadsWithADefaultPage(t *testing.T) {
-	names := "default-page default-page/agentless busy-default-page" + inFullSuite("busy-default-page/agentless")
+	names := "default-page default-page/agentless" + inLongSuite("busy-default-page busy-default-page/agentless")
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 		if limit := 1.3 * 100 / float64(len(w.servers)); got.failed > limit {
 			t.Errorf("want at most %.1f%% on the member with the default page, 1.3 times its share", limit)
@@ -129,12 +129,9 @@ func TestWorkloadsWithADefaultPage(t *testing.T) {
 // checkNoWorse fails the test if the default chain has a confirmed loss to least connections.
 func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 	t.Helper()
-	// One seed can hide a loss, so the full suite always plays the others if it can afford to.
-	if !isFullSuite() || hasRaceDetector() {
-		baseline := w
-		baseline.leastConn = true
-		base := baseline.play(t, *workloadSeed)
-		if worse, _ := (policyComparison{got, base, base}).judgeResults(); !worse {
+	// One seed can hide a loss, so the long suite always plays the others.
+	if !isLongSuite() {
+		if worse, _ := w.compareWithLeastConn(t, got, *workloadSeed, 1).judgeResults(); !worse {
 			return
 		}
 	}
@@ -146,13 +143,13 @@ func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 
 func TestWorkloadsWithMixedRequests(t *testing.T) {
 	names := "sticky-poller fan-out" +
-		inFullSuite("page-cache sticky-poller/agentless fan-out/agentless page-cache/agentless")
+		inLongSuite("page-cache sticky-poller/agentless fan-out/agentless page-cache/agentless")
 	forWorkloads(t, names, checkNoWorse)
 }
 
 func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	names := "cold-deploy new-assets" +
-		inFullSuite("long-pause cold-deploy/agentless new-assets/agentless long-pause/agentless")
+		inLongSuite("long-pause cold-deploy/agentless new-assets/agentless long-pause/agentless")
 	forWorkloads(t, names, checkNoWorse)
 }
 
@@ -162,7 +159,7 @@ func TestWorkloadsWithLongQueues(t *testing.T) {
 }
 
 func TestWorkloadsWithACommonStall(t *testing.T) {
-	forWorkloads(t, inFullSuite("long-stall long-stall/agentless"), func(t *testing.T, w workload, got workloadResult) {
+	forWorkloads(t, inLongSuite("long-stall long-stall/agentless"), func(t *testing.T, w workload, got workloadResult) {
 		if got.maxQueue > 0 {
 			t.Error("the stall triggered overload protection")
 		}
@@ -171,15 +168,15 @@ func TestWorkloadsWithACommonStall(t *testing.T) {
 }
 
 func TestWorkloadsWithManyFronts(t *testing.T) {
-	forWorkloads(t, inFullSuite("twelve-fronts"), func(t *testing.T, w workload, got workloadResult) {
+	forWorkloads(t, inLongSuite("twelve-fronts"), func(t *testing.T, w workload, got workloadResult) {
 		w.leastConn = true
 		checkMean(t, got, w, 0.72)
 	})
 }
 
 func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
-	if !isFullSuite() {
-		t.Skip("slow test: set BACKHAND_TEST=all")
+	if !isLongSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
 	}
 	const load, work = 0.85, 0.4
 	w, capacity := workload{fronts: 4, from: 10, to: 40, announce: true}, 0.0

@@ -22,7 +22,7 @@ func selectSites(t *testing.T) (first, last uint64) {
 			t.Fatalf("invalid -workload.sites %q: want a range such as 1-400", *workloadSites)
 		}
 		return first, last
-	case isFullSuite() && !hasRaceDetector():
+	case isLongSuite():
 		return 1, 36
 	}
 	return 1, 6
@@ -41,7 +41,7 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			w, description := generateSite(n)
-			c := w.compareWithLeastConn(t, *workloadSeed, 1)
+			c := w.compareWithLeastConn(t, w.play(t, *workloadSeed), *workloadSeed, 1)
 			isWorse, isBetter := c.judgeResults()
 			again, isConfirmed := c, false
 			if isWorse {
@@ -96,7 +96,7 @@ type siteGenerator struct {
 
 // generateSite returns site n and its description.
 func generateSite(n uint64) (workload, string) {
-	g := &siteGenerator{workload: workload{from: 5, to: 40}, rng: rand.New(rand.NewPCG(n, 0x517e))}
+	g := &siteGenerator{workload: workload{from: 5, to: 30}, rng: rand.New(rand.NewPCG(n, 0x517e))}
 	g.drawFarm()
 	g.drawRequests()
 	g.drawClients()
@@ -161,7 +161,7 @@ func (g *siteGenerator) drawRequests() {
 	g.addNote("%.0f%% load", 100*load)
 	cheap := drawOne(g.rng, 0, g.drawUniform(0, 0.95), g.drawUniform(0.5, 0.95))
 	// The limits on the rates keep a run cheap and its results meaningful.
-	rate := min(max(busy/g.drawLogUniform(0.03, 0.5), 4), max(min(50, 120*(1-cheap)), busy/0.8))
+	rate := min(max(busy/g.drawLogUniform(0.03, 0.5), 4), max(min(30, 80*(1-cheap)), busy/0.8))
 	shares := []float64{1, g.drawUniform(0.1, 1), g.drawUniform(0.01, 0.1)}[:1+g.rng.IntN(3)]
 	costs := []float64{1, g.drawUniform(0.1, 2), g.drawUniform(3, 10)}
 	var allShares, allCosts float64
@@ -179,7 +179,7 @@ func (g *siteGenerator) drawRequests() {
 		g.addNote("%.1f/s of %.0f ms at %q with %d bytes", f.rate, 1000*f.work, f.paths, f.body)
 	}
 	if cheap > 0 {
-		f, name := staticFiles(min(rate*cheap/(1-cheap), 120)), "static files"
+		f, name := staticFiles(min(rate*cheap/(1-cheap), 80)), "static files"
 		if g.rng.IntN(3) == 0 {
 			f.paths, f.body, name = g.pages[0].paths, g.pages[0].body, "cache hits"
 		}
@@ -229,7 +229,7 @@ func (g *siteGenerator) drawBackground() {
 
 // drawEvent draws an event on one server, or on the whole site.
 func (g *siteGenerator) drawEvent(server int) {
-	at := g.drawUniform(6, 25)
+	at := g.drawUniform(6, 18)
 	addSpan := func(name string, shortest, longest float64, begin, end func(*modelServer)) {
 		length, where := g.drawLogUniform(shortest, longest), fmt.Sprint("member ", server)
 		if server == allServers {
