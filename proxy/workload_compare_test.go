@@ -12,9 +12,11 @@ func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
 // isLongSuite reports whether this is the full suite without the race detector, under which the
 // comparisons of policies would take minutes.
-func isLongSuite() bool {
+func isLongSuite() bool { return isFullSuite() && !hasRaceDetector() }
+
+func hasRaceDetector() bool {
 	info, _ := debug.ReadBuildInfo()
-	return isFullSuite() && !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // inLongSuite returns names if isLongSuite.

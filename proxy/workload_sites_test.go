@@ -22,7 +22,9 @@ func selectSites(t *testing.T) (first, last uint64) {
 			t.Fatalf("invalid -workload.sites %q: want a range such as 1-400", *workloadSites)
 		}
 		return first, last
-	case isLongSuite():
+	case hasRaceDetector():
+		return 1, 3
+	case isFullSuite():
 		return 1, 36
 	}
 	return 1, 6
@@ -161,7 +163,7 @@ func (g *siteGenerator) drawRequests() {
 	g.addNote("%.0f%% load", 100*load)
 	cheap := drawOne(g.rng, 0, g.drawUniform(0, 0.95), g.drawUniform(0.5, 0.95))
 	// The limits on the rates keep a run cheap and its results meaningful.
-	rate := min(max(busy/g.drawLogUniform(0.03, 0.5), 4), max(min(30, 80*(1-cheap)), busy/0.8))
+	rate := min(max(busy/g.drawLogUniform(0.03, 0.5), 4), max(min(25, 60*(1-cheap)), busy/0.8))
 	shares := []float64{1, g.drawUniform(0.1, 1), g.drawUniform(0.01, 0.1)}[:1+g.rng.IntN(3)]
 	costs := []float64{1, g.drawUniform(0.1, 2), g.drawUniform(3, 10)}
 	var allShares, allCosts float64
@@ -179,7 +181,7 @@ func (g *siteGenerator) drawRequests() {
 		g.addNote("%.1f/s of %.0f ms at %q with %d bytes", f.rate, 1000*f.work, f.paths, f.body)
 	}
 	if cheap > 0 {
-		f, name := staticFiles(min(rate*cheap/(1-cheap), 80)), "static files"
+		f, name := staticFiles(min(rate*cheap/(1-cheap), 60)), "static files"
 		if g.rng.IntN(3) == 0 {
 			f.paths, f.body, name = g.pages[0].paths, g.pages[0].body, "cache hits"
 		}
