@@ -339,10 +339,12 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 		if d != pass {
 			reportUnknownOptions(d, "lbmethod stickysession")
 		}
-		if d.optionValue("lbmethod") != "" {
+		if method := d.optionValue("lbmethod"); strings.EqualFold(method, "byrequests") {
+			f.enableRoundRobin(d)
+		} else if method != "" {
 			d.addNote(Approximated, reasonDefaultChain)
 		}
-		if d.optionValue("stickysession") != "" && f.chain == nil {
+		if d.optionValue("stickysession") != "" && len(f.chain) < 2 { // not sticky yet
 			f.enableStickySessions(d)
 		}
 	}

@@ -125,6 +125,40 @@ func TestDirectiveConversion(t *testing.T) {
 	}
 }
 
+func TestOnlyExplicitRoundRobinIsKept(t *testing.T) {
+	balancer := func(set, pass string) string {
+		return "<Proxy balancer://b>\nBalancerMember http://10.0.0.1\n" + set + "\n</Proxy>\n" +
+			"ProxyPass / balancer://b/ " + pass
+	}
+	const nginx = "upstream u { server 10.0.0.1; }\nserver { location / { proxy_pass http://u; } }"
+	const plain, sticky = "byRoundRobin", "bySession b, byRoundRobin, addSession b"
+	for _, c := range []struct{ text, want string }{
+		{frontend("balance roundrobin"), plain},
+		{frontend("balance static-rr"), plain},
+		{frontend("balance roundrobin\ncookie S insert"), "bySession a, byRoundRobin, addSession a"},
+		{balancer("ProxySet lbmethod=byrequests", ""), plain},
+		{balancer("ProxySet lbmethod=byrequests", "lbmethod=byrequests"), plain},
+		{balancer("ProxySet lbmethod=byrequests stickysession=S", ""), sticky},
+		{balancer("ProxySet stickysession=S", "lbmethod=byrequests"), sticky},
+		{balancer("ProxySet lbmethod=bybusyness", ""), ""},
+		{balancer("", ""), ""},
+		{frontend(""), ""},
+		{nginx, ""},
+	} {
+		r, err := alone("f", c.text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got struct{ Route []struct{ Chain []string } }
+		if _, err := toml.Decode(r.TOML, &got); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Join(got.Route[0].Chain, ", ") != c.want || strings.Contains(r.TOML, "NOT CONV") {
+			t.Errorf("%s\nwant the chain %q in\n%s", c.text, c.want, r.TOML)
+		}
+	}
+}
+
 func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	for text, want := range map[string]string{
 		"hello":                      "use --from",

@@ -81,6 +81,18 @@ func (f *farm) addChainSteps(d *directive, steps ...string) {
 	}
 }
 
+// enableRoundRobin replaces the default chain with round robin, and keeps sticky sessions.
+func (f *farm) enableRoundRobin(d *directive) {
+	step := tomlString("byRoundRobin")
+	for _, e := range f.chain {
+		if e.value == tomlString("auto") || e.value == step {
+			*e = tableEntry{"chain", step, true, append(e.sources, d)}
+			return
+		}
+	}
+	f.addChainSteps(d, "byRoundRobin")
+}
+
 // enableStickySessions adds chain steps that pin clients to members with a cookie set by the agent.
 func (f *farm) enableStickySessions(d *directive) {
 	oldChain := f.chain

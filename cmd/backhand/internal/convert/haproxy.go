@@ -213,7 +213,7 @@ func (h haproxyConverter) backendFarm(s scope) *farm {
 	d := s.findEffective("balance")
 	switch method, name, _ := strings.Cut(strings.TrimSuffix(d.arg(0), ")"), "("); method {
 	case "roundrobin", "static-rr":
-		d.addNote(Approximated, reasonDefaultChain)
+		f.addChainSteps(d, "byRoundRobin")
 	case "leastconn":
 		d.addNote(NotNeeded, reasonDefaultChain)
 	case "random":
