@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -54,10 +53,11 @@ func (sim *simulation) buildBeat(index int32) *node.Node {
 	if int(index) < len(sim.members) {
 		m := sim.members[index]
 		m.sequence++
-		m.meter.SetPrior(sim.medianServiceRate())
+		sim.setMeterFarm(index)
 		n.ID, n.Name, n.Sequence = m.id, m.name, m.sequence
 		n.Stats = sim.hostStats(m)
 		n.Services = []node.Service{sim.serviceStats(m)}
+		m.lastBeat = n
 	}
 	if f := sim.frontOf(index); f != nil {
 		if n.Services == nil {
@@ -69,32 +69,49 @@ func (sim *simulation) buildBeat(index int32) *node.Node {
 	return n
 }
 
-// medianServiceRate returns the median of the reported service rates. Real agents compute it from
-// their own snapshots; here all share one value, computed once per interval.
-func (sim *simulation) medianServiceRate() float64 {
-	u := &sim.medianRate
-	if u.computedAt > 0 && sim.now < u.computedAt+int64(sim.simCase.Interval) {
-		return u.serviceRate
-	}
-	u.computedAt = max(1, sim.now)
-	u.rates = u.rates[:0]
-	for _, m := range sim.members {
-		if m.reportedServiceRate > 0 {
-			u.rates = append(u.rates, m.reportedServiceRate)
-		}
-	}
-	if len(u.rates) > 0 {
-		slices.Sort(u.rates)
-		u.serviceRate = u.rates[len(u.rates)/2]
-	}
-	return u.serviceRate
+// memberView is the farm as the members' agents see it. Real agents each take their own snapshot;
+// here all share one, taken once per interval.
+type memberView struct {
+	farm    *node.Farm     // nil until there is a beat
+	members []*node.Member // by node index
+	live    *node.LiveSet
+	takenAt int64
 }
 
-// medianCache caches the result of medianServiceRate.
-type medianCache struct {
-	serviceRate float64
-	computedAt  int64
-	rates       []float64
+// setMeterFarm gives a member's meter its farm, as the agent does before each beat.
+func (sim *simulation) setMeterFarm(index int32) {
+	v := &sim.memberView
+	if sim.now == 0 {
+		return // the first beats are still being sent
+	}
+	if v.farm == nil || sim.now >= v.takenAt+int64(sim.simCase.Interval) {
+		sim.refreshMemberView()
+	}
+	if v.farm != nil {
+		farm := *v.farm
+		farm.Self = v.members[index]
+		sim.members[index].meter.SetFarm(&farm)
+	}
+}
+
+// refreshMemberView takes a snapshot of the members' last beats.
+func (sim *simulation) refreshMemberView() {
+	v := &sim.memberView
+	if v.live == nil {
+		v.live, v.members = node.NewLiveSet(), make([]*node.Member, len(sim.members))
+	}
+	parts := node.Parts{Taken: sim.time(), Live: v.live}
+	for _, m := range sim.members {
+		if m.lastBeat != nil {
+			parts.Nodes = append(parts.Nodes, m.lastBeat)
+		}
+	}
+	v.farm, v.takenAt = node.NewSnapshot(parts).Farm(farmName), sim.now
+	if v.farm != nil {
+		for _, m := range v.farm.Members {
+			v.members[indexOfNode(m.Node)] = m
+		}
+	}
 }
 
 // deliverBeat delivers a beat to all other fronts, subject to packet loss.

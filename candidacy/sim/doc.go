@@ -17,6 +17,10 @@
 // Every front and member sends one beat per interval, which each front may lose at random.
 // Responses carry a [node.Load], as they do between real agents.
 //
+// With a chain, each member's agent has its default settings: it learns the capacity, starting from
+// the host's CPUs, and queues requests while the origin is overloaded. With a rival, members report
+// their true capacity and have no overload protection.
+//
 // For a given case and seed, all policies see the same arrivals, service times, antagonists and
 // failures. Only their own random choices differ.
 //

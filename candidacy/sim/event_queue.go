@@ -29,6 +29,7 @@ const (
 	failureEnds
 	loadAverageDue
 	sampleDue
+	admissionDue
 	fastErrorDue
 	attemptTimesOut
 )

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -25,11 +26,11 @@ type member struct {
 	errorFailures    int
 	assignedRequests int // in flight or in transit to this member
 
-	sequence            uint64
-	load1               float64
-	busyAtLastBeat      float64 // value of origin.busySlotSeconds
-	lastBeatAt          int64
-	reportedServiceRate float64 // in the last beat
+	sequence       uint64
+	lastBeat       *node.Node // nil before the first
+	load1          float64
+	busyAtLastBeat float64 // value of origin.busySlotSeconds
+	lastBeatAt     int64
 }
 
 func newMember(i int32, s *Scenario, speed float64) *member {
@@ -37,6 +38,18 @@ func newMember(i int32, s *Scenario, speed float64) *member {
 		name: fmt.Sprintf("member%06d", i), baseSpeed: speed, slowdownFactor: 1, slots: float64(s.Members.Slots),
 		origin: origin{slots: s.Members.Slots, fifo: s.Members.FIFO, speed: speed},
 		meter:  node.NewMeter(float64(s.Members.Slots), startTime()),
+	}
+}
+
+// configureAgents gives the members' meters the agent's default options. Rivals run without it, so
+// their members know the true capacity and have no overload protection.
+func (sim *simulation) configureAgents() {
+	s := &sim.scenario.Members
+	options := node.MeterOptions{
+		Slots: cmp.Or(s.capacity, float64(s.numCPUs())), Learn: s.capacity == 0, Protect: true,
+	}
+	for _, m := range sim.members {
+		m.meter.Configure(options, sim.time())
 	}
 }
 
@@ -60,16 +73,29 @@ func (sim *simulation) receiveRequest(r *request) {
 		sim.respond(r, outcomeConnectFailed)
 		return
 	}
+	job := node.Job{Limit: math.Inf(1)}
 	if r.hasLimit {
-		var ok bool
-		if r.metered, ok = m.meter.BeginWithin(now, r.limit); !ok {
-			m.meter.Refuse()
-			r.load = m.meter.WorkLoad(now)
-			sim.respond(r, outcomeRefused)
-			return
-		}
-	} else {
-		r.metered = m.meter.Begin(now)
+		job.Limit = r.limit
+	}
+	switch {
+	case !m.meter.Admit(&r.metered, now, job):
+		m.meter.Refuse()
+		r.load = m.meter.WorkLoad(now)
+		sim.respond(r, outcomeRefused)
+	case r.metered.Queued():
+		// The callback must not use the meter, so an event continues the request.
+		r.metered.OnAdmit(func() { sim.events.schedule(event{at: sim.now, kind: admissionDue, req: r}) })
+	default:
+		sim.sendToOrigin(r)
+	}
+}
+
+// sendToOrigin passes a request that the member's agent has admitted to its origin.
+func (sim *simulation) sendToOrigin(r *request) {
+	m := sim.members[r.member]
+	if m.isDead() { // it died while the request was queued
+		sim.abortRequest(r, m.silentFailures == 0)
+		return
 	}
 	if m.errorFailures > 0 {
 		sim.events.schedule(event{at: sim.now + int64(fastErrorDelay), kind: fastErrorDue, req: r})
@@ -180,14 +206,21 @@ func (sim *simulation) beginFailure(f *Failure, index int32) {
 		return // requests in flight still complete
 	}
 	for _, r := range m.origin.abortAll(sim.now) {
-		r.metered.End(sim.time(), node.GaveUp, 0, false)
-		if f.Kind == Refuses {
-			sim.respond(r, outcomeConnReset)
-			continue
-		}
-		sim.events.schedule(event{at: sim.now + silentTimeoutBeats*int64(sim.simCase.Interval), kind: attemptTimesOut, req: r})
+		sim.abortRequest(r, f.Kind == Refuses)
 	}
 	sim.completions.set(index, never)
+}
+
+// abortRequest ends a request whose member has died, with a connection reset or a timeout. That
+// makes the meter admit the next queued request, which sendToOrigin aborts in turn.
+func (sim *simulation) abortRequest(r *request, reset bool) {
+	r.metered.End(sim.time(), node.GaveUp, 0, false)
+	if reset {
+		sim.respond(r, outcomeConnReset)
+		return
+	}
+	timeout := silentTimeoutBeats * int64(sim.simCase.Interval)
+	sim.events.schedule(event{at: sim.now + timeout, kind: attemptTimesOut, req: r})
 }
 
 func (sim *simulation) endFailure(f *Failure, index int32) {
@@ -234,7 +267,7 @@ func (sim *simulation) hostStats(m *member) node.Stats {
 	m.lastBeatAt, m.busyAtLastBeat = sim.now, m.origin.busySlotSeconds
 	free := max(0.02, 1-baseMemoryFraction-memoryFractionPerRequest*float64(m.origin.inFlight()))
 	return node.Stats{
-		CPUs: m.origin.slots, Speed: 100 * m.baseSpeed, Load1: m.load1, CPUIdle: idle,
+		CPUs: sim.scenario.Members.numCPUs(), Speed: 100 * m.baseSpeed, Load1: m.load1, CPUIdle: idle,
 		MemTotal: hostMemoryBytes, MemAvailable: uint64(free * hostMemoryBytes),
 	}
 }
@@ -246,7 +279,6 @@ func (sim *simulation) serviceStats(m *member) node.Service {
 	if s.Workers > 0 {
 		s.Busy = min(m.origin.inFlight(), s.Workers)
 	}
-	m.reportedServiceRate = s.Mu
 	return s
 }
 

@@ -99,6 +99,8 @@ func (p *parser) readMembers(t *tomlTable) {
 		t.keyErrorf("count", "is missing: add a setting such as count = 100")
 	}
 	m.Slots = t.integer("slots", 1, 1, 100_000)
+	m.cpus = t.integer("cpus", 0, 1, 100_000)
+	m.capacity = t.number("capacity", 0, 0.01, 100_000)
 	m.FIFO = t.choice("discipline", "sharing", "fifo") == 1
 	m.Workers = t.integer("workers", 0, 0, 1_000_000)
 	left := m.Count

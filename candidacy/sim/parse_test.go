@@ -32,6 +32,8 @@ delay   = "1ms"
 [members]
 count      = 10
 slots      = 3
+cpus       = 8
+capacity   = 2.5
 discipline = "fifo"
 workers    = 64
 slow       = [ { count = 1, factor = 2 }, { count = 2, factor = 3.5 } ]
@@ -71,7 +73,10 @@ rival = "c3"
 	}
 	want := &Scenario{
 		Title: "full", Seeds: []uint64{7, 8}, WarmUp: time.Second, Measure: 2 * time.Minute, Delay: time.Millisecond,
-		Members:    Members{Count: 10, Slots: 3, FIFO: true, Workers: 64, Slow: []Slow{{1, 2}, {2, 3.5}}},
+		Members: Members{
+			Count: 10, Slots: 3, FIFO: true, Workers: 64, Slow: []Slow{{1, 2}, {2, 3.5}},
+			cpus: 8, capacity: 2.5,
+		},
 		Antagonist: Antagonist{Share: 0.1, Length: 20 * time.Second, Factor: 3},
 		Work: Work{
 			Kind: Recorded, Mean: []time.Duration{50 * time.Millisecond}, Alpha: 1.5, CV: 2.3,
@@ -83,7 +88,7 @@ rival = "c3"
 		Failures: []Failure{{Kind: Slowed, At: 10 * time.Second, For: 5 * time.Second, Members: 3, Factor: 4}},
 		Policies: []Policy{{Name: "mine", Chain: []string{"byAge 6", "byRandom"}}, {Name: "c3", Rival: "c3"}},
 	}
-	if d := cmp.Diff(want, got); d != "" {
+	if d := cmp.Diff(want, got, cmp.AllowUnexported(Members{})); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	got, err = Parse("trace.toml", "members.count = 2\narrivals.trace = 'trace.txt'\n[[policy]]\nrival = 'jsq'", open)

@@ -36,7 +36,13 @@ type Members struct {
 	FIFO    bool   // queue excess requests instead of sharing the slots
 	Workers int    // worker limit reported for byBusyChildren and heartbeat; 0 for none
 	Slow    []Slow // the others have speed 1
+
+	cpus     int     // the agent's first guess of the capacity; 0 means Slots
+	capacity float64 // serve.capacity; 0 if the agent learns it
 }
+
+// numCPUs returns the number of CPUs that each host reports.
+func (m *Members) numCPUs() int { return cmp.Or(m.cpus, m.Slots) }
 
 // Slow is a group of members that take Factor times as long as the others.
 type Slow struct {

@@ -43,7 +43,7 @@ type simulation struct {
 	pending        []*request // measured requests that have not finished
 
 	lossRand, antagonistRand, beatRand *rand.Rand
-	medianRate                         medianCache
+	memberView                         memberView
 	result                             result
 }
 
@@ -121,6 +121,7 @@ func (p *Policy) newChooser(sim *simulation, rng *rand.Rand) chooser {
 	if p.Rival != "" {
 		return newRivalChooser(p.Rival, sim, rng)
 	}
+	sim.configureAgents()
 	return newChainChooser(p.Chain, sim, rng)
 }
 
@@ -341,6 +342,8 @@ func (sim *simulation) handleEvent(a event) {
 		sim.updateLoadAverages()
 	case sampleDue:
 		sim.sampleSpread()
+	case admissionDue:
+		sim.sendToOrigin(a.req)
 	case fastErrorDue:
 		sim.respondWithError(a.req)
 	case attemptTimesOut:

@@ -24,6 +24,10 @@ func simulateCommand() *cli.Command {
 			"speed and load, the failures and their times, and the chains and rivals (models of " +
 			"other load balancers) to compare. See contrib/examples/herd.toml. The same scenario " +
 			"always gives the same results.\n\n" +
+			"With a chain, each member's agent has its default settings. It queues requests in an " +
+			"overload, and learns the capacity, starting from members.cpus (default: " +
+			"members.slots, the true capacity). Set members.capacity to configure the capacity " +
+			"instead. Rivals run without overload protection.\n\n" +
 			"Rivals:\n" + rivalList(),
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "json", Usage: "print the results as JSON"},
