@@ -26,7 +26,36 @@ import (
 // another, requests go both ways, and each is spared by the other while it drains.
 func TestReleasedAgentsInOneCluster(t *testing.T) {
 	lab.Need(t)
-	programs := map[string]string{"old": agenttest.BuildReleased(t), "new": agenttest.BuildAgent(t)}
+	t.Run(agenttest.Released, func(t *testing.T) { checkMixedCluster(t, agenttest.BuildReleased(t)) })
+	t.Run(latestRelease, func(t *testing.T) { checkMixedCluster(t, buildLatestRelease(t)) })
+}
+
+// latestRelease is the commit of the newest release; [agenttest.Released] is the oldest.
+const latestRelease = "f3a0823"
+
+// buildLatestRelease returns the path of a binary built from latestRelease. With -trimpath, the
+// build cache is valid in any directory.
+func buildLatestRelease(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	archive, program := filepath.Join(dir, "release.tar"), filepath.Join(dir, "backhand")
+	for _, args := range [][]string{
+		{"git", "-C", "../..", "-c", "safe.directory=*", "archive", "-o", archive, latestRelease},
+		{"tar", "-x", "-C", dir, "-f", archive},
+		{"go", "-C", dir, "build", "-buildvcs=false", "-trimpath", "-o", program, "./cmd/backhand"},
+	} {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v (a shallow clone needs git fetch --unshallow):\n%s", cmd, err, out)
+		}
+	}
+	return program
+}
+
+// checkMixedCluster runs a released binary in a cluster with the current one.
+func checkMixedCluster(t *testing.T, released string) {
+	programs := map[string]string{"old": released, "new": agenttest.BuildAgent(t)}
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(programs["old"], "keygen", keys).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
