@@ -90,7 +90,7 @@ func (k *keyManager) reloadKeyFile(file string) error {
 		ring, err = cfg.Keyring()
 	}
 	if err == nil && k.agent.opt.Load != nil {
-		if now, err := k.agent.opt.Load(); err == nil && now.Hash == old.Hash {
+		if now, err := k.agent.loadConfig(); err == nil && now.Hash == old.Hash {
 			k.agent.problems.Resolve(findingReload, "") // it failed only because of the keys
 		}
 	}

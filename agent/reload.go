@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,7 @@ func (a *Agent) reload(anyway bool) error {
 	}
 	a.reloadMu.Lock() // before reading the file, so that the later of two reloads wins
 	defer a.reloadMu.Unlock()
-	cfg, err := a.opt.Load()
+	cfg, err := a.loadConfig()
 	if err != nil {
 		a.reportReloadFailure(err)
 		return err
@@ -40,7 +41,7 @@ func (a *Agent) reload(anyway bool) error {
 	case !a.running:
 		return errStopping
 	}
-	if err := a.keys.checkConfigKeys(cfg); err != nil && !anyway {
+	if err := catchPanic(func() error { return a.keys.checkConfigKeys(cfg) }); err != nil && !anyway {
 		a.reportReloadFailure(err)
 		return err
 	}
@@ -58,25 +59,54 @@ func (a *Agent) reload(anyway bool) error {
 	return nil
 }
 
+// loadConfig reads the configuration. It returns a panic as an error.
+func (a *Agent) loadConfig() (cfg *config.Config, err error) {
+	err = catchPanic(func() (err error) {
+		cfg, err = a.opt.Load()
+		return err
+	})
+	return cfg, err
+}
+
+// panicError is a panic that occurred while a configuration was loaded or checked.
+type panicError struct {
+	value any
+	stack string
+}
+
+func (e *panicError) Error() string {
+	return fmt.Sprintf("this configuration triggers a bug in backhand; please report it: panic: %v",
+		e.value)
+}
+
+// catchPanic calls f and returns a panic as an error, so that a reload cannot end the agent.
+func catchPanic(f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = &panicError{v, string(debug.Stack())}
+		}
+	}()
+	return f()
+}
+
 // reportReloadFailure records a finding that lasts until a reload succeeds.
 func (a *Agent) reportReloadFailure(err error) {
+	if p, ok := errors.AsType[*panicError](err); ok {
+		a.log.Error("panic during a reload", "panic", p.value, "stack", p.stack)
+	}
 	a.problems.Report(findingReload, "", "reload failed, so the previous configuration stays in use: "+
 		summarizeError(err), "correct the configuration file and reload", time.Now())
 }
 
 // applyConfig prepares all components for cfg and, if none fails, commits them.
 func (a *Agent) applyConfig(cfg *config.Config) error {
-	old := a.config.Load()
-	if err := checkReloadable(old, cfg); err != nil {
+	var commit func()
+	err := catchPanic(func() (err error) {
+		commit, err = a.prepareConfig(cfg)
 		return err
-	}
-	if err := a.checkMissingResources(old, cfg); err != nil {
-		return err
-	}
-	retainOldCertificates(old, cfg)
-	commit, err := a.components.Prepare(old, cfg)
+	})
 	if err != nil {
-		return redactError(cfg, err)
+		return err
 	}
 	a.handler.KeepFarms()
 	commit()
@@ -84,6 +114,22 @@ func (a *Agent) applyConfig(cfg *config.Config) error {
 	a.announceChange()
 	a.waitForSnapshot() // callers may rely on the new farms
 	return nil
+}
+
+// prepareConfig checks cfg and prepares all components for it. Nothing changes until commit.
+func (a *Agent) prepareConfig(cfg *config.Config) (commit func(), err error) {
+	old := a.config.Load()
+	if err := checkReloadable(old, cfg); err != nil {
+		return nil, err
+	}
+	if err := a.checkMissingResources(old, cfg); err != nil {
+		return nil, err
+	}
+	retainOldCertificates(old, cfg)
+	if commit, err = a.components.Prepare(old, cfg); err != nil {
+		return nil, redactError(cfg, err)
+	}
+	return commit, nil
 }
 
 // checkReloadable returns an error if cfg changes a setting that requires a restart.
@@ -129,7 +175,7 @@ func (a *Agent) watchHostAddress(ctx context.Context) {
 		if len(old.Absent) == 0 && !a.hasGossipOutage() {
 			continue
 		}
-		cfg, err := a.opt.Load()
+		cfg, err := a.loadConfig()
 		if len(old.Absent) > 0 {
 			loadErrLog.Record(a.log, "the configuration file now has an error, "+
 				"so addresses and files that were missing cannot be picked up; retrying", err)

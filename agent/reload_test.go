@@ -6,7 +6,10 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+
+	"backhand/agent/config"
 )
 
 // A reload leads a route to another farm, to and fro. No request meets the one without the other.
@@ -58,5 +61,46 @@ func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
 	_ = w.Close()
 	if got := <-late; !strings.HasPrefix(got, "200 ") {
 		t.Errorf("the request that came before got %q", got)
+	}
+}
+
+func TestPanicFailsReloadAndKeepsConfiguration(t *testing.T) {
+	const file = "{head}\n[[serve]]\nfarm = 'web'\norigin = %q\n"
+	for name, load := range map[string]func() (*config.Config, error){
+		"while loading":  func() (*config.Config, error) { panic("test") },
+		"while checking": func() (*config.Config, error) { return nil, nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := prepare(t, fmt.Sprintf(file, origin(t, "o1").URL))
+			if err := f.open(Options{}); err != nil {
+				t.Fatal(err)
+			}
+			var broken atomic.Bool
+			loadFile := f.opt.Load
+			f.opt.Load = func() (*config.Config, error) {
+				if broken.Load() {
+					return load()
+				}
+				return loadFile()
+			}
+			f.run()
+			old := f.config.Load()
+			broken.Store(true)
+			for _, reload := range []func() error{f.Reload, f.ReloadAnyway} {
+				if err := reload(); err == nil || !strings.Contains(err.Error(), "panic") {
+					t.Errorf("got %v, want an error about the panic", err)
+				}
+			}
+			if status, _, err := get(f.url + "/"); status != 200 || f.config.Load() != old {
+				t.Errorf("got status %d, %v; want 200 from the old configuration", status, err)
+			}
+			if log := f.log.String(); !strings.Contains(log, "reload_test.go") {
+				t.Errorf("the log has no stack trace:\n%s", log)
+			}
+			broken.Store(false)
+			if err := f.Reload(); err != nil {
+				t.Errorf("the next reload: %v", err)
+			}
+		})
 	}
 }

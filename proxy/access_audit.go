@@ -220,6 +220,9 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 		b.By = pr.servedBy.index
 	}
 	settings := settingsOf(pr.kind, pr.protected)
+	if len(settings) == 0 {
+		return // the route's rules are empty
+	}
 	known := slices.IndexFunc(a.found, func(o Bypass) bool {
 		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable
 	})
@@ -241,10 +244,17 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 
 // settingsOf returns the names of the settings of a kind that a route has.
 func settingsOf(k ruleKind, r *route) (names []string) {
+	var responses ResponseRules
+	if r.Responses != nil {
+		responses = *r.Responses
+	}
 	for name, isSet := range map[string]bool{
 		"redirect": r.Redirect != "", "answer": r.Answer != 0 && r.Redirect == "",
 		"max_body": hasMaxBody(r), "response_head": hasResponseHead(r), "buffer": hasBuffer(r),
 		"request_headers": len(r.requestRules) > 0, "response_headers": len(r.responseRules) > 0,
+		"error_pages": responses.ErrorPages != nil, "intercept_errors": responses.InterceptErrors != nil,
+		"compress": responses.Compress != nil, "compress_types": responses.CompressTypes != nil,
+		"compress_min_size": responses.CompressMinSize != 0,
 	} {
 		if isSet {
 			names = append(names, name)

@@ -107,6 +107,26 @@ func TestRuleErrorsAndWarnings(t *testing.T) {
 	}
 }
 
+func TestResponseRuleBesideVirtualHostWarns(t *testing.T) {
+	values := map[string]string{
+		"error_pages": "{ 404 = '' }", "intercept_errors": "false", "compress": "false",
+		"compress_types": "['text/html']", "compress_min_size": "0",
+	}
+	const virtualHost = "\n[[route]]\nfarm = 'web'\nhost = 'a.test'"
+	for _, key := range responseRuleKeys {
+		c, err := withRoute(t, "path = '/a'\n"+key+" = "+values[key]+virtualHost)
+		if err != nil {
+			t.Errorf("%s: %v", key, err)
+		} else if want := "route." + key + " does not apply"; !strings.Contains(fmt.Sprint(c.Warnings), want) {
+			t.Errorf("got warnings %q, want %q", c.Warnings, want)
+		}
+	}
+	// An empty table is a rule without any effect.
+	if _, err := withRoute(t, "path = '/a'\nerror_pages = {}"+virtualHost); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestAgentStartsWithoutUsersFile(t *testing.T) {
 	if c, err := withRoute(t, "users = '/a.pem'\nallow = []", Lenient()); err != nil || c.Route[0].Users == "" || c.Route[0].Allow == nil {
 		t.Errorf("it does not, or the route is open: %v", err)

@@ -21,14 +21,19 @@ type List struct {
 // NewList returns a List of components that have not been started.
 func NewList(components ...Component) *List { return &List{components: components} }
 
-// Prepare prepares every component for cfg. If one fails, the earlier ones are undone. Otherwise
-// the caller must call commit. The first commit starts each component before committing the next.
+// Prepare prepares every component for cfg. If one fails or panics, the earlier ones are undone.
+// Otherwise the caller must call commit. The first commit starts each component before committing
+// the next.
 func (l *List) Prepare(old, cfg *config.Config) (commit func(), err error) {
 	var changes []Change
+	defer func() {
+		if commit == nil {
+			undo(changes)
+		}
+	}()
 	for _, p := range l.components {
 		c, err := p.Prepare(old, cfg)
 		if err != nil {
-			undo(changes)
 			return nil, err
 		}
 		changes = append(changes, c)

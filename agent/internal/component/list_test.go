@@ -63,3 +63,18 @@ func TestComponentsStartInOrderAndStopInReverse(t *testing.T) {
 	list.Stop()
 	did("the end, of each once", "end c, end b, end a")
 }
+
+// panicker is a component whose Prepare panics.
+type panicker struct{ Base }
+
+func (panicker) Prepare(_, _ *config.Config) (Change, error) { panic("test") }
+
+func TestPanicInPrepareUndoesEarlierComponents(t *testing.T) {
+	var calls []string
+	defer func() {
+		if got := strings.Join(calls, ", "); recover() == nil || got != "prepare a, undo a" {
+			t.Errorf("got %q, want a panic after prepare and undo", got)
+		}
+	}()
+	_, _ = NewList(&teller{name: "a", said: &calls}, panicker{}).Prepare(nil, nil)
+}
