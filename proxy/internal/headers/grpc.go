@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"strings"
 	"time"
 
 	"backhand/proxy/h1"
@@ -37,4 +38,25 @@ func GRPCDeadlineExceeded() []h1.Field {
 		{Name: []byte("Grpc-Status"), Value: []byte("4")},
 		{Name: []byte("Grpc-Message"), Value: []byte("the deadline of the call has passed")},
 	}
+}
+
+// GRPCStatusAsHTTP returns the HTTP status that corresponds to the Grpc-Status among the fields, or
+// 0 if there is none or it is OK. Errors that a client can cause count as 400, also an expired
+// deadline.
+func GRPCStatusAsHTTP(fields []h1.Field) int {
+	for i := range fields {
+		if !strings.EqualFold(UnsafeString(fields[i].Name), "Grpc-Status") {
+			continue
+		}
+		switch string(fields[i].Value) {
+		case "0":
+			return 0
+		case "2", "13", "15": // UNKNOWN, INTERNAL, DATA_LOSS
+			return 500
+		case "14": // UNAVAILABLE
+			return 503
+		}
+		return 400
+	}
+	return 0
 }
