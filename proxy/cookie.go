@@ -609,8 +609,8 @@ func (a *routingCookie) targetsAttempt(at *attempt) bool {
 func (x *exchange) addSessionCookie() {
 	c := &x.at.cookie
 	name := c.Name()
-	if name == "" {
-		return
+	if name == "" || x.res.Status >= 500 && !x.res.Has(h1.SetCookie) {
+		return // no session has begun, so do not tie the client to a failing member
 	}
 	if line := c.Line(setsCookie(&x.res.Section, name)); line != "" {
 		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
