@@ -14,15 +14,16 @@ func byError() Spec {
 		Name: "byError", Usage: "byError [SECONDS]",
 		Doc: "Makes later steps avoid unhealthy members (passive health checking). It drops no " +
 			"candidates itself.\n\n" +
-			"- byTraffic puts demoted members last. A member is demoted when it returns far more " +
-			"errors, 4xx responses or redirects than the rest of its farm.\n" +
+			"- byTraffic avoids demoted members. A member is demoted for a class of requests when " +
+			"it returns far more errors, 4xx responses or redirects for them than its farm.\n" +
 			"- Each error counts as an in-flight request for SECONDS (default 5, at most 60) or " +
 			"until the member's next success, unless the other members fail too. This affects " +
 			"byTraffic, byWater and, for physicals, byBusyChildren.\n" +
 			"- Overdue requests also count as extra load, so a stalled or slow member stops " +
 			"receiving new requests.\n\n" +
 			"Errors are failed connections, timeouts, responses that are truncated, too large or " +
-			"not HTTP, and the statuses in the route's `error_on`.",
+			"not HTTP, and the statuses in the route's `error_on`. The gRPC statuses UNKNOWN, " +
+			"INTERNAL and DATA_LOSS count as 500, and UNAVAILABLE as 503.",
 		Source: sourceBackhand, Example: "byError 5s",
 		Make: makeByError,
 	}
@@ -37,7 +38,7 @@ func makeByError(a *Args) Step {
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			if !m.Demoted.IsZero() {
+			if m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Failing {
 				return "demoted for its response statuses"
 			}
 			if n := m.Live.RecentErrors(req.Now, window); n > 0 {
@@ -55,7 +56,6 @@ func makeByError(a *Args) Step {
 // One overdue request may just be expensive, and counts twice; several make the member look full.
 // The penalty is finite, so that after a false alarm the member is still used once others are busy.
 func (r *Request) errorLoad(m *node.Member) float64 {
-	const minPenalty = 4
 	if r.ErrorWindow == 0 {
 		return 0
 	}
@@ -63,10 +63,16 @@ func (r *Request) errorLoad(m *node.Member) float64 {
 	if n := m.Live.Overdue(r.Now); n == 1 {
 		load++
 	} else if n > 1 {
-		load += float64(n) * max(minPenalty, m.Slots())
+		load += float64(n) * max(4, m.Capacity())
 	}
 	return load
 }
 
-// isDemoted reports whether the chain has byError and the member is an outlier in its farm.
-func (r *Request) isDemoted(m *node.Member) bool { return r.ErrorWindow > 0 && !m.Demoted.IsZero() }
+// penalty returns the member's penalty. Errors count only if the chain has byError.
+func (r *Request) penalty(m *node.Member, c node.Class) node.Penalty {
+	p := m.Penalty(c)
+	if r.ErrorWindow == 0 {
+		p.Failing, p.Down = false, false
+	}
+	return p
+}

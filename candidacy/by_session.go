@@ -73,6 +73,7 @@ func (s sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Membe
 		req.Bound = true
 		return append(in[:0], m)
 	}
+	req.newSession = true
 	if f := s.findFallback(req); !f.IsZero() {
 		req.Forward = f
 	}

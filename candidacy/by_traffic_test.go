@@ -61,6 +61,7 @@ func ordered(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
 
 func TestByTraffic(t *testing.T) {
 	nodes := "www1 slots=4 mu=10\nwww2 slots=4 mu=10"
+	oneSlow := "www1 slots=4 mu=5\nwww2 slots=4 mu=15\nwww3 slots=4 mu=15"
 	for _, row := range []struct {
 		name, cluster string
 		said          []said
@@ -110,29 +111,32 @@ func TestByTraffic(t *testing.T) {
 			said: []said{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
 		},
 		{
-			name: "more slots bear more", cluster: nodes,
+			name: "a larger capacity carries more", cluster: "www1 slots=16 mu=10\nwww2 slots=4 mu=10",
 			said: []said{{"www1", 12, 16, 10, 0, 0, 0, 0}, {"www2", 5, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
-			name: "a fast one comes before a slow one while slots are free", cluster: nodes,
-			said: []said{{"www1", 0, 4, 5, 0, 0, 0, 0}, {"www2", 2, 4, 15, 0, 0, 0, 0}}, want: "www2 www1",
+			name: "a slow member comes last while others have free slots", cluster: oneSlow,
+			said: []said{{"www2", 2, 4, 15, 0, 0, 0, 0}, {"www3", 3, 4, 15, 0, 0, 0, 0}}, want: "www2 www3 www1",
 		},
 		{
-			name: "a slow one with a free slot comes before a fast one with a queue", cluster: nodes,
-			said: []said{{"www1", 1, 4, 5, 0, 0, 0, 0}, {"www2", 7, 4, 15, 0, 0, 0, 0}}, want: "www1 www2",
+			name: "a quick member earns nothing", cluster: "www1 slots=4 mu=500\nwww2 slots=4 mu=10\nwww3 slots=4 mu=10",
+			said: []said{{"www1", 1, 4, 500, 0, 0, 0, 0}, {"www3", 2, 4, 10, 0, 0, 0, 0}}, want: "www2 www1 www3",
+		},
+		{
+			name: "the penalty for slowness is bounded", cluster: "www1 slots=4 mu=0.01\nwww2 slots=4 mu=15\nwww3 slots=4 mu=15",
+			said: []said{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
+		},
+		{
+			name: "a slow member with a free slot comes before a queue", cluster: oneSlow,
+			said: []said{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
 		},
 		{
 			name: "what was said a minute ago counts half", cluster: nodes,
 			said: []said{{"www1", 50, 4, 10, 0, time.Minute, 0, 0}, {"www2", 30, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
-			name: "one that said nothing is taken to be as busy as the others", cluster: nodes + "\nwww3 slots=4 mu=10",
-			said:   []said{{"www1", 2, 4, 10, 0, 0, 0, 0}, {"www3", 20, 4, 10, 0, 0, 0, 0}},
-			change: func(f *node.Farm) { f.Level = 0.2 }, want: "www1 www2 www3", // 8 under way, give or take
-		},
-		{
-			name: "the rate is that of the newest beat if nothing was said for ten seconds", cluster: "www1 slots=4 mu=1\nwww2 slots=4 mu=10",
-			said: []said{{"www1", 3, 4, 100, 0, 11 * time.Second, 0, 0}, {"www2", 3, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
+			name: "a beat never raises the reported load", cluster: "www1 slots=4 mu=10 inflight=9\nwww2 slots=4 mu=10",
+			said: []said{{"www1", 1, 4, 10, 0, time.Minute, 0, 0}, {"www2", 2, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
 			name:    "of physicals the one with the fewest of our own requests comes first",
@@ -190,20 +194,6 @@ func TestByTrafficBreaksTiesAtRandom(t *testing.T) {
 	}
 }
 
-// A guess is the same on all nodes, so that it must not decide the same everywhere.
-func TestByTrafficJittersGuessedLoad(t *testing.T) {
-	f := candidacytest.Cluster("www1 slots=4 mu=10\nwww2 slots=4 mu=11\nwww3 slots=4 mu=12")
-	f.Level = 0.05
-	seen := map[string]int{}
-	for seed := range uint64(300) {
-		first, _, _ := strings.Cut(ordered(t, f, seed, "byTraffic"), " ")
-		seen[first]++
-	}
-	if seen["www1"] < 10 || seen["www2"] < 40 || seen["www3"] < seen["www1"] {
-		t.Errorf("first came %v", seen)
-	}
-}
-
 func TestByTrafficArguments(t *testing.T) {
 	const usage = " (usage: byTraffic [A [G [WEIGHT]]])"
 	checkErrors(t, map[string]string{
@@ -236,29 +226,25 @@ func ExampleBuiltin_auto() {
 	//   www1 (hash d2de)
 	//   www2 (hash fbb8)
 	// byTraffic
-	//   www2 (cost 0.195, 4 busy of 4, 10/s per slot, reported 0s ago)
-	//   www1 (cost 0.268, 6 busy of 4, 20/s per slot, reported 50ms ago)
+	//   www2 (cost 1.95, 4 busy of 4, reported 0s ago)
+	//   www1 (cost 5.36, 6 busy of 4, reported 50ms ago)
 	// orElse 2
-	//   www2 (may refuse above 5 in flight)
-	//   www1 (may refuse above 6.3 in flight)
+	//   www2 (may refuse above 3 in flight)
+	//   www1 (may refuse above 3 in flight)
 }
 
-// Of members that say nothing, auto chooses as a balancer by least connections would, for each slot: one front knows no
-// more of them.
-func TestAutoIsLeastConnectionsForPhysicals(t *testing.T) {
+func TestAutoIsLeastConnectionsForStaticServers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var text strings.Builder
+		capacity := rapid.SampledFrom([]int{0, 1, 4, 8}).Draw(t, "capacity")
 		for i := range rapid.IntRange(1, 12).Draw(t, "members") {
-			fmt.Fprintf(&text, "physical app%d outstanding=%d capacity=%d\n", i,
-				rapid.IntRange(0, 9).Draw(t, "own"), rapid.SampledFrom([]int{0, 1, 4, 8}).Draw(t, "capacity"))
+			fmt.Fprintf(&text, "physical app%d outstanding=%d capacity=%d\n", i, rapid.IntRange(0, 9).Draw(t, "own"), capacity)
 		}
 		f := candidacytest.Cluster(text.String())
-		f.Share = 1
-		relative := func(m *node.Member) float64 { return float64(m.Live.Outstanding()+1) / m.Slots() }
 		first := selectFrom(candidacytest.Request(f), candidacy.Auto)[0]
 		for _, m := range f.Members {
-			if relative(m) < relative(first) {
-				t.Errorf("%s with %v for each slot is chosen before %s with %v", first.Name, relative(first), m.Name, relative(m))
+			if m.Live.Active() < first.Live.Active() {
+				t.Errorf("chose %s with %d requests before %s with %d", first.Name, first.Live.Active(), m.Name, m.Live.Active())
 			}
 		}
 	})

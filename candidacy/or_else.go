@@ -3,6 +3,7 @@ package candidacy
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"backhand/gossip/node"
@@ -23,7 +24,7 @@ func orElse() Spec {
 			"the next member must accept. Each refusal costs a round trip.\n\n" +
 			"A member refuses if it has no free connection. It also refuses if it is at " +
 			"capacity, is busier than byTraffic expected, and costs more than KAPPA (default 1) " +
-			"times the farm's median. If weights differ, members do not refuse because of load, " +
+			"times the farm's average. If weights differ, members do not refuse because of load, " +
 			"since a canary would receive those requests. Physicals never refuse.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
 		Source: sourceBackhand, Example: "orElse 2",
@@ -39,23 +40,27 @@ func makeOrElse(a *Args) Step {
 	}
 	limit := func(req *Request, m *node.Member) (maxInFlight float64, ok bool) {
 		switch farm := req.farm(); {
-		case !m.Answers() || m.Self || req.isDemoted(m):
+		case !m.Answers() || m.Self:
 			return 0, false
-		case req.digest <= 0 || farm.Weighted || farm.Uncertain || req.Stream:
+		case req.digest <= 0 || farm.Weighted || farm.Uncertain || req.Stream || req.newSession:
 			return noLoadLimit, m.Detailed()
 		}
-		e := req.estimateLoad(m, 1, node.Nanos(req.Now))
-		maxInFlight = max(defaultCostCurve.utilizationAt(kappa*req.digest*e.serviceRate)*e.slots, e.slots-1)
+		s := scoring{req: req, farm: req.farm(), weight: 1, now: node.Nanos(req.Now)}
+		slowness := max(m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Slowness, 1)
+		maxInFlight = m.Capacity() - 1
+		if cost := kappa * req.digest / slowness; cost > 1 {
+			maxInFlight = math.Cbrt(cost) * m.Capacity() // the inverse of the default costCurve
+		}
 		if req.rankedByTraffic {
 			// A member that is no busier than expected is still the best choice. In a burst it
 			// would otherwise refuse, and pass its requests on to busier ones.
-			maxInFlight = max(maxInFlight, min(e.inFlight+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
+			maxInFlight = max(maxInFlight, min(s.activeRequests(m)+1, 1.5*float64(m.Live.Active())/cmp.Or(req.farm().Share, 1)))
 		}
 		return maxInFlight, true
 	}
 	return Step{
 		OnlyFirst: true,
-		Digest:    medianCost,
+		Digest:    farmCost,
 		Run: func(req *Request, in []*node.Member) []*node.Member {
 			if len(in) == 0 {
 				return in
@@ -74,21 +79,11 @@ func makeOrElse(a *Args) Step {
 	}
 }
 
-// medianCost returns the median cost of a request according to the beats, or 0 if unknown.
-func medianCost(_ *node.Farm, in []*node.Member) float64 {
-	buf := rankingPool.Get().(*[]rankedMember)
-	defer rankingPool.Put(buf)
-	list := (*buf)[:0]
-	for _, m := range in {
-		if m.Service == nil || m.Service.Mu <= 0 {
-			continue
-		}
-		list = append(list, rankedMember{sortKey: defaultCostCurve.costAt(float64(m.Service.Active())/m.Slots()) / m.Service.Mu})
-	}
-	*buf = list
-	if len(list) == 0 {
+// farmCost returns the cost of a request at the farm's average utilization, according to the beats.
+// It is 0 if that is unknown, or if a demoted member could receive the refused requests.
+func farmCost(farm *node.Farm, in []*node.Member) float64 {
+	if farm == nil || farm.Mu <= 0 || slices.ContainsFunc(in, func(m *node.Member) bool { return !m.Demoted.IsZero() }) {
 		return 0
 	}
-	slices.SortFunc(list, compareSortKeys)
-	return list[len(list)/2].sortKey
+	return (&costCurve{defaultCostSlope, defaultCostExponent}).costAt(farm.Level * farm.Mu)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOrElse(t *testing.T) {
-	busy := func(n int) string { return fmt.Sprintf("www1 slots=4 mu=10 inflight=%d\n", n) }
+	busy := func(n int) string { return fmt.Sprintf("www1 slots=4 mu=10 average=%d\n", n) }
 	for _, row := range []struct {
 		name, cluster string
 		said          []said
@@ -17,11 +17,10 @@ func TestOrElse(t *testing.T) {
 		limit         float64
 		hops          int
 	}{
-		{"the limit is what half of the members have", busy(9) + "www2 slots=4 mu=10 inflight=9\nwww3 slots=4 mu=10 inflight=20", nil, "orElse", 9, 2},
-		{"a slow member may have fewer", "www1 slots=4 mu=1.25 inflight=9\nwww2 slots=4 mu=10 inflight=8\nwww3 slots=4 mu=10 inflight=8", nil, "orElse", 4, 2},
+		{"the limit is the average load", busy(9) + "www2 slots=4 mu=10 average=9\nwww3 slots=4 mu=10 average=9", nil, "orElse", 9, 2},
+		{"a slow member may have fewer", "www1 slots=4 mu=1.25 average=2\nwww2 slots=4 mu=10 average=16\nwww3 slots=4 mu=10 average=16", nil, "orElse", 8, 2},
 		{"nobody refuses while a slot is free", busy(0) + "www2 slots=4 mu=10\nwww3 slots=4 mu=10", nil, "orElse", 3, 2},
 		{"a greater kappa allows more", busy(8), nil, "orElse 3 8", 16, 3},
-		{"slots and rate are those that the member said last", busy(8), []said{{"www1", 1, 8, 80, 0, 0, 0, 0}}, "orElse", 32, 2},
 		{"an announcer that is no agent never refuses", "physical a", nil, "orElse", 0, 0},
 		{"nor does this host itself", "self " + busy(8), nil, "orElse", 0, 0},
 		{"nor one in a farm of which nothing is known", "www1 slots=4", nil, "orElse", 0, 0},
@@ -41,5 +40,14 @@ func TestOrElse(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestOrElseSendsNothingToADemotedMember(t *testing.T) {
+	f := candidacytest.Cluster("www1 slots=4 mu=10 average=9\nwww2 slots=4 mu=10 average=9")
+	f.Members[1].Demoted = candidacytest.Now()
+	req := candidacytest.Request(f)
+	if selectFrom(req, "orElse"); req.Limit != 0 {
+		t.Errorf("the healthy member may refuse above %v requests", req.Limit)
 	}
 }

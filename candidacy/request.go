@@ -56,6 +56,7 @@ type Request struct {
 	tried           []*node.Member // members that no step may add back; see AppendCandidates
 	precomputed     *precomputed   // nil if the leading steps were not precomputed
 	digest          float64        // of the current step; see Step.Digest
+	newSession      bool           // bySession found no session
 	rankedByTraffic bool           // byTraffic has sorted the candidates
 	explaining      bool           // Chain.Explain is running, so steps must not change state
 	valueBuf        []string       // scratch space for cookie, query and header values

@@ -7,6 +7,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
 )
@@ -30,6 +31,7 @@ const (
 // activityState tracks whether an attempt is working or waiting.
 type activityState struct {
 	activity        node.Activity // as reported to Live and Metered
+	class           node.Class    // set if the attempt is counted in Live
 	isStream        bool
 	pinned          bool // the request could not have gone to another member
 	chainHasByError bool // the chain judges the member's health by itself
@@ -71,6 +73,17 @@ func (at *attempt) classify(d *decision) {
 			storeIfChanged(&x.class().streamUntil, x.uptime()+classTTLSeconds)
 		}
 	}
+}
+
+// sample describes the attempt for the comparison of members.
+func (at *attempt) sample(result node.Result) node.Sample {
+	x := at.x
+	s := node.Sample{Class: at.class, Result: result, Pinned: at.pinned}
+	s.Method, s.Host, s.Path = x.outcome.Method, headers.HostName(x.host), x.path.Normalized
+	if !at.respondedAt.IsZero() && !at.isStream && x.body.inMemory() {
+		s.Took = max(at.respondedAt.Sub(at.sentAt), 1)
+	}
+	return s
 }
 
 func (at *attempt) appendKindHeader(b []byte) []byte {

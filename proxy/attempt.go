@@ -45,6 +45,7 @@ type attemptState struct {
 	cookie       candidacy.MemberCookie
 	metered      node.Metered // the request's entry in the local origin's meter
 	upgradeProto string       // the requested Upgrade protocol
+	grpcStatus   int          // of a failed gRPC call, as an HTTP status; otherwise 0
 	loadLimit    float64      // see setLoadLimit; 0: none
 
 	fallbackURL *url.URL // replaces the request's URL if not nil
@@ -134,6 +135,9 @@ func (x *exchange) runAttempt(d *decision) error {
 	}
 	at.respondedAt = x.updateNow()
 	at.classifyResponse()
+	if x.res.Status == 200 && x.isGRPC() {
+		at.grpcStatus = headers.GRPCStatusAsHTTP(x.res.Fields)
+	}
 	at.holdConnToAgent()
 	if x.res.Status != 101 {
 		at.recordLoad()
@@ -327,7 +331,8 @@ func (at *attempt) begin() error {
 		}
 	}
 	if at.live != nil {
-		at.live.Start()
+		at.class = node.ClassOf(at.x.outcome.Method, headers.HostName(at.x.host), at.x.path.Normalized)
+		at.live.StartClass(at.class)
 		at.live.SetConnectionLimit(at.reach.Conns)
 	}
 	at.reportActivity()
@@ -358,7 +363,7 @@ func (at *attempt) end(result node.Result) {
 		if result == node.Failed {
 			at.live.Fail(now)
 		}
-		at.live.RecordResult(now, result, at.pinned)
+		at.live.Record(now, at.sample(result))
 		at.live.End()
 	}
 	if at.origin != nil {

@@ -99,7 +99,6 @@ type requestState struct {
 	tried            []*node.Member
 	triedOrigins     []*Origin
 	challenge        challengeSearch
-	sentLoadLimit    bool
 	unreached        unreachedMembers
 	busyMembers      []*node.Member // tried members that refused because of a load limit
 	ignoreLoadLimits bool

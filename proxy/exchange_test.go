@@ -36,7 +36,7 @@ func TestExchangeReset(t *testing.T) {
 	x.path.Raw, x.query, x.path.Normalized, x.host, x.rewrittenPath = "/secret", "a", "/secret", "x", []byte("/other")
 	x.status, x.bytesSent, x.reason, x.location, x.hop = 200, 7, failure.RedirectToMember, "https://y/", &x.parsedHop
 	x.client.Proto, x.client.ForwardedFor, x.routingCookies = "https", []string{"192.0.2.1"}, &routingCookies{}
-	x.chosen.member, x.tried, x.busyMembers, x.sentLoadLimit, x.ignoreLoadLimits = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true, true
+	x.chosen.member, x.tried, x.busyMembers, x.ignoreLoadLimits = &node.Member{}, []*node.Member{nil}, []*node.Member{nil}, true
 	x.body.buf, x.body.err, x.resConnOptions = &socket.Buffer{}, errors.New("x"), []byte("close")
 	x.timeouts.clientGone.Store(true)
 	x.timeouts.wakeable, x.timeouts.waker.woken, x.outcome.Err = true, true, errors.New("x")

@@ -74,7 +74,6 @@ type Handler struct {
 	retriesInFlight atomic.Int64
 	rejectedBy      hop.AuthFailures // nodes that reject our hops
 	unsignedFrom    hop.AuthFailures // nodes whose responses fail authentication
-	limitBackoff    hop.Backoff
 	date            headers.DateCache
 	spool           spool.Store
 	logLimiter      logLimiter
@@ -108,7 +107,7 @@ func New(cfg Config, s *Site) *Handler {
 	if cfg.Node == nil {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
-	h.limitBackoff.Epoch, h.hedging.epoch = cfg.Now(), cfg.Now()
+	h.hedging.epoch = cfg.Now()
 	h.challengeAttempts = rate.New(challengeAttemptInterval, challengeAttemptBurst, cfg.Now())
 	h.inFlight.zero = make(chan struct{}, 1)
 	h.scratchPool.New = newScratch

@@ -255,7 +255,7 @@ func (at *attempt) recordResponseTime() {
 			class.recordWait(took)
 		}
 	}
-	if inTime {
+	if inTime || at.overdue && at.live.Active() <= 1 { // its backlog is gone
 		at.live.AnsweredInTime(at.respondedAt)
 	}
 }
@@ -292,8 +292,7 @@ func (x *exchange) checkOverdue(now time.Time, paused bool) {
 		return
 	}
 	farm := x.site.farmOf(x.h.cfg.Snapshot(), x.outcome.Farm)
-	if hedging.BeatsShowHealthy(at.live, farm, now, waited) ||
-		!x.route.latency.IsOutlier(at.live, farm.Candidates, now, waited) {
+	if !x.route.latency.IsOutlier(at.live, farm.Candidates, now, waited) {
 		return
 	}
 	if x.class().worstWait() > 0 { // an unknown path is no evidence

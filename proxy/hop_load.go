@@ -85,11 +85,7 @@ func (at *attempt) setLoadLimit(d *decision) {
 	if x.outcome.Refusals >= min(d.maxRefusals, x.site.Tries-1) {
 		return
 	}
-	if !x.sentLoadLimit {
-		x.sentLoadLimit = true
-		x.h.limitBackoff.RecordRequest(x.now)
-	}
-	at.loadLimit = d.loadLimit * x.h.limitBackoff.Factor(x.now)
+	at.loadLimit = d.loadLimit
 }
 
 // appendLoadLimit appends the limit header, if any, and also returns its value.
@@ -102,12 +98,6 @@ func (at *attempt) appendLoadLimit(b []byte) (head, value []byte) {
 	b = hop.AppendNumber(b, at.loadLimit)
 	value = b[from:]
 	return append(b, "\r\n"...), value
-}
-
-// recordBusyRefusal records that the member exceeded the load limit.
-func (at *attempt) recordBusyRefusal() {
-	at.x.h.limitBackoff.RecordRefusal(at.x.now)
-	at.x.busyMembers = append(at.x.busyMembers, at.member)
 }
 
 // retryBusyMembers makes members that refused for load eligible again, and stops sending limits. It
@@ -236,7 +226,7 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 		at.live.Heard(load, x.now)
 	}
 	if busy && at.loadLimit > 0 {
-		at.recordBusyRefusal()
+		x.busyMembers = append(x.busyMembers, at.member)
 	}
 	if r == failure.MembersDistrustUs {
 		at.live.Declined(x.now)

@@ -516,23 +516,6 @@ func TestFullQueueOnAHop(t *testing.T) {
 }
 
 // The brake sees what goes over the wire, and what it says goes there.
-func TestBackoffRaisesLoadLimits(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := newThreeAgents(l)
-		a.busy(1, 3)
-		a.busy(2, 3)
-		a.busy(3, 1)
-		a.front.SetSite(l.toWeb("order www1 www2 www3", "limit 2 3"))
-		time.Sleep(time.Until(a.front.limitBackoff.Epoch.Add(10 * time.Second)))
-		for i, want := range []string{"www3 0", "www1 0", "www3 0"} {
-			if got := l.get("/"); got.body != want {
-				t.Errorf("second %d: %q, want %q", i, got.body, want)
-			}
-			time.Sleep(time.Second)
-		}
-	})
-}
-
 func TestPrediction(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)

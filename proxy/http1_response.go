@@ -181,7 +181,7 @@ func (f *h1Downstream) beginLocal() (*Server, *trackedConn) {
 // and is kept up to the size of a buffer.
 func (f *h1Downstream) watchDisconnect(gone func()) (stop func()) {
 	w := &disconnectWatcher{c: f.c, x: f.x, stopped: make(chan struct{}), done: make(chan struct{})}
-	w.keepAlive = f.x.req.Persistent()
+	w.keepAlive, w.began = f.x.req.Persistent(), time.Now()
 	go w.run(gone)
 	return w.stop
 }
@@ -189,6 +189,7 @@ func (f *h1Downstream) watchDisconnect(gone func()) (stop func()) {
 type disconnectWatcher struct {
 	c         *h1Conn
 	x         *exchange
+	began     time.Time
 	keepAlive bool // further requests may follow
 
 	mu      sync.Mutex
@@ -196,7 +197,8 @@ type disconnectWatcher struct {
 	done    chan struct{}
 }
 
-// halfCloseGrace is how long a half-closed client is still served. Most have closed completely.
+// halfCloseGrace is how long a half-closed client is still served. Most have closed completely. A
+// client half-closes right after its request, so the time counts from the start of the wait.
 const halfCloseGrace = time.Second
 
 // run calls gone when the client disconnects. TCP does not tell a close from a half-close, so both
@@ -225,7 +227,7 @@ func (w *disconnectWatcher) run(gone func()) {
 }
 
 func (w *disconnectWatcher) waitHalfClose() {
-	t := time.NewTimer(halfCloseGrace)
+	t := time.NewTimer(halfCloseGrace - time.Since(w.began))
 	defer t.Stop()
 	select {
 	case <-t.C:

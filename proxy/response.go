@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -129,10 +130,10 @@ func (x *exchange) endAttempt(err error) error {
 
 // resultOfStatus returns how a complete response with x.status counts for the member.
 func (x *exchange) resultOfStatus() node.Result {
-	switch {
-	case x.route.isErrorStatus(x.status):
+	switch status := cmp.Or(x.at.grpcStatus, x.status); {
+	case x.route.isErrorStatus(status):
 		return node.Failed
-	case x.status >= 300 && x.status < 500 && x.status != 304:
+	case status >= 300 && status < 500 && status != 304:
 		if strings.HasPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath) {
 			return node.GaveUp // only one member has the answer, so the others are no outliers
 		}
@@ -239,11 +240,14 @@ func (x *exchange) readMoreBody() error {
 	return failure.New(failure.IncompleteResponse, noEOF(err))
 }
 
-// responseTrailers returns the response trailers that may be forwarded.
+// responseTrailers returns the response trailers that may be forwarded, and notes a gRPC status.
 func (x *exchange) responseTrailers() []h1.Field {
 	list := x.at.body.trailers()
 	if x.at.dest.H2C {
 		list = x.at.h2cStream().Trailers()
+	}
+	if len(list) > 0 {
+		x.at.grpcStatus = headers.GRPCStatusAsHTTP(list)
 	}
 	n := 0
 	for i := range list {

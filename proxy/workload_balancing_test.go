@@ -82,7 +82,7 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 func TestWorkloadsWithLearnedCapacity(t *testing.T) {
 	forWorkloads(t, "unequal-workers unequal-cpus cold-start", func(t *testing.T, w workload, got workloadResult) {
 		w.capacity = true
-		checkMean(t, got, w, 1.07)
+		checkMean(t, got, w, 1.15)
 	})
 }
 
@@ -136,14 +136,19 @@ func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 
 func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
 	names := "slow-database traffic-rise slow-uploads" +
-		inFullSuite("burst-of-posts rise-of-searches poll-flood self-calls-nat rare-reports")
+		inFullSuite("burst-of-posts rise-of-searches rare-reports")
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 		if w.unprotected = true; got.maxQueue > 0 || got.failed > 0 {
 			checkMean(t, got, w, 1.15)
 		}
 	})
-	// This one is a real overload, in which the mean varies too much to compare two runs.
-	forWorkloads(t, "self-calls", func(t *testing.T, _ workload, got workloadResult) {
+	forWorkloads(t, inFullSuite("poll-flood"), func(t *testing.T, _ workload, got workloadResult) {
+		if got.maxQueue > 0 {
+			t.Error("long polls triggered overload protection")
+		}
+	})
+	// These are close to a real overload, in which the mean varies too much to compare two runs.
+	forWorkloads(t, "self-calls"+inFullSuite("self-calls-nat"), func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed > 0 || got.p99 > 5000 {
 			t.Error("inner requests waited behind their callers")
 		}

@@ -9,6 +9,11 @@ import (
 	"backhand/gossip/node"
 )
 
+// All simulated requests are GETs of the same page.
+const requestHost = "www.example.com"
+
+var requestClass = node.ClassOf("GET", requestHost, "/")
+
 // chainChooser chooses members for all fronts with the agent's real candidacy code.
 type chainChooser struct {
 	sim             *simulation
@@ -27,45 +32,11 @@ type chainChooser struct {
 
 // chainFront is the state of one front's agent.
 type chainFront struct {
-	chain        *candidacy.Chain
-	live         *node.LiveSet
-	farm         *node.Farm
-	members      []*node.Member // the farm's members, by node index
-	snapshotAt   int64
-	refusalBrake refusalBrake
-}
-
-// refusalBrake doubles the limits while refusals outnumber requests, as the agent does.
-type refusalBrake struct {
-	second             int64
-	requests, refusals int
-	engaged            bool
-}
-
-// limitFactor returns the multiplier for a limit. It counts the request if first is set.
-func (b *refusalBrake) limitFactor(now int64, first bool) float64 {
-	b.advanceWindow(now)
-	if first {
-		b.requests++
-	}
-	if b.engaged {
-		return 2
-	}
-	return 1
-}
-
-func (b *refusalBrake) recordRefusal(now int64) {
-	b.advanceWindow(now)
-	b.refusals++
-}
-
-func (b *refusalBrake) advanceWindow(now int64) {
-	second := now / 1e9
-	if second == b.second {
-		return
-	}
-	b.engaged = second == b.second+1 && b.refusals > b.requests
-	b.second, b.requests, b.refusals = second, 0, 0
+	chain      *candidacy.Chain
+	live       *node.LiveSet
+	farm       *node.Farm
+	members    []*node.Member // the farm's members, by node index
+	snapshotAt int64
 }
 
 // newChainChooser returns a chooser for a chain that has already been validated.
@@ -92,7 +63,7 @@ func (c *chainChooser) choose(f *front, r *request) int32 {
 		c.takeSnapshot(f, cf, now)
 	}
 	c.req = candidacy.Request{
-		Method: "GET", Host: "www.example.com", Path: "/", Client: netip.IPv4Unspecified(), Now: now, Rand: c.rand, Farm: cf.farm,
+		Method: "GET", Host: requestHost, Path: "/", Client: netip.IPv4Unspecified(), Now: now, Rand: c.rand, Farm: cf.farm,
 	}
 	c.tried = c.tried[:0]
 	for _, i := range r.tried {
@@ -111,9 +82,9 @@ func (c *chainChooser) choose(f *front, r *request) int32 {
 	}
 	r.hasLimit = c.req.Limit > 0 && len(left) > 1 && r.refusals < min(c.req.Hops, c.sim.maxTries-1)
 	if r.hasLimit {
-		r.limit = c.req.Limit * cf.refusalBrake.limitFactor(c.sim.now, r.refusals == 0)
+		r.limit = c.req.Limit
 	}
-	m.Live.Start()
+	m.Live.StartClass(requestClass)
 	return indexOfNode(m.Node)
 }
 
@@ -174,10 +145,9 @@ func (c *chainChooser) onAttemptEnd(f *front, r *request) {
 			result = node.Failed
 			live.Fail(now)
 		}
-		live.RecordResult(now, result, false)
+		live.Record(now, node.Sample{Class: requestClass, Result: result, Took: time.Duration(c.sim.now - r.dispatchedAt)})
 	case outcomeRefused:
 		// The member did not count the request, so end it before recording the reported load.
-		cf.refusalBrake.recordRefusal(c.sim.now)
 		live.Refuse()
 		live.End()
 		live.Heard(r.load, now)

@@ -31,10 +31,10 @@ type Farm struct {
 	// is written only before the snapshot is published.
 	Prepared map[any]any
 
-	maxLongPolls      int64    // how many lingering requests of a member count as long polls
-	currentMu         float64  // see medianByTraffic
-	arrivalsPerMember float64  // requests per second and member
-	live              *LiveSet // the members' Live values; may be nil
+	maxLongPolls int64     // how many lingering requests of a member count as long polls
+	mix          StatusMix // of the median member
+	history      *farmHistory
+	live         *LiveSet // the members' Live values; may be nil
 }
 
 // Fleet holds the cluster-wide values that apply to every farm.
@@ -86,68 +86,67 @@ func newFleet(p *Parts, nodes []*Node) Fleet {
 	return f
 }
 
-// frontRank returns this node's place among the fronts, in an order on which all of them agree.
-func frontRank(p *Parts, nodes []*Node) (rank int) {
-	for _, n := range nodes {
-		if n.Stats.Dispatched > 0 && n.isAlive(p.Taken) && slices.Compare(n.ID[:], p.Self[:]) < 0 {
-			rank++
-		}
-	}
-	return rank
-}
-
 // aggregateLoad computes the farm-wide values from the members' announcements.
-func (f *Farm) aggregateLoad(now time.Time, rank int) {
+func (f *Farm) aggregateLoad(now time.Time) {
 	alive := make([]*Member, 0, len(f.Candidates))
 	inFlight, capacity, mus := f.Others.InFlight, f.Others.Capacity, slices.Clone(f.Others.Mus)
-	var learned []float64
 	for _, m := range f.Candidates {
 		f.Weighted = f.Weighted || m.Weight() != f.Candidates[0].Weight()
 		if m.Node != nil && !m.Self && !m.Node.isAlive(now) {
 			continue
 		}
 		alive = append(alive, m)
-		if m.Service == nil || m.Service.Mu <= 0 {
+		if m.Mu() <= 0 {
 			continue
 		}
-		if m.Service.Learned {
-			learned = append(learned, m.Service.Slots)
-		}
-		f.arrivalsPerMember += m.Service.Arrivals / float64(len(f.Candidates))
 		mus = append(mus, m.Service.Mu)
 		inFlight += m.Service.Average
 		capacity += m.Service.Mu * max(m.Service.Slots, minSlots)
 	}
-	if slices.Sort(learned); len(learned) > 0 {
-		f.LearnedSlots = learned[(len(learned)-1)/2]
+	learned := slices.DeleteFunc(slices.Clone(alive), func(m *Member) bool { return m.Service == nil || !m.Service.Learned })
+	f.LearnedSlots = lowerMedian(learned, (*Member).Slots)
+	if f.Mu = lowerMedian(mus, func(mu float64) float64 { return mu }); len(mus) > 0 {
+		f.Level = inFlight / capacity
 	}
 	f.assessLingering(alive)
-	f.demoteOutliers(alive, now, rank)
-	if len(mus) == 0 {
-		return
-	}
-	slices.Sort(mus)
-	f.Level, f.Mu = inFlight/capacity, mus[len(mus)/2]
-	f.currentMu = medianByTraffic(alive)
+	f.setCapacities(now)
+	f.compareMembers(alive, now)
 }
 
-// medianByTraffic returns the speed of the member that served the median request of the last beats,
-// or 0 if there were no requests. It reorders members.
-func medianByTraffic(members []*Member) float64 {
-	members = slices.DeleteFunc(members, func(m *Member) bool {
-		return m.Mu() <= 0 || m.Service.Completions <= 0
-	})
-	slices.SortFunc(members, func(a, b *Member) int { return cmp.Compare(a.Mu(), b.Mu()) })
-	var rest float64
-	for _, m := range members {
-		rest += m.Service.Completions / 2
+// setCapacities gives the members the farm's history, and sets their Capacity. If none is known,
+// they are assumed to carry their usual load. A learned capacity may still be a guess, so a low one
+// counts as at least half of the median, and a high one only while the member keeps up.
+func (f *Farm) setCapacities(now time.Time) {
+	const (
+		minAssumed = 4
+		tolerance  = 1.55 // smaller differences between learned capacities are mostly noise
+		memory     = 30 * time.Second
+	)
+	known, active := false, 0.0
+	for _, m := range f.Members {
+		known = known || m.Physical == nil || m.Physical.Capacity > 0
+		active += float64(m.Live.Active()) / f.Share / float64(len(f.Members))
+		f.history = cmp.Or(f.history, m.Live.farm.Load())
 	}
-	for _, m := range members {
-		if rest -= m.Service.Completions; rest <= 0 {
-			return m.Mu()
+	if f.history == nil {
+		f.history = new(farmHistory)
+	}
+	h := f.history
+	h.usualActive += (active - h.usualActive) * min(max(now.Sub(h.comparedAt).Seconds(), 0)/memory.Seconds(), 1)
+	for _, m := range f.Members {
+		m.Live.farm.Store(h)
+		switch slots, median := m.Slots(), f.LearnedSlots; {
+		case !known:
+			m.capacity = max(minAssumed, h.usualActive) * slots
+		case m.Service == nil || !m.Service.Learned:
+			m.capacity = slots
+		case slots < median*tolerance && median < slots*tolerance,
+			slots > median && now.Sub(m.Live.slowAt) < time.Minute:
+			m.capacity = median
+		default:
+			m.capacity = max(slots, median/2)
 		}
 	}
-	return 0
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

@@ -14,8 +14,6 @@ const (
 	calmPeriod = 2 * time.Second
 	// maxLimitSuspension is how long the limit can stay suspended while concurrency stays high.
 	maxLimitSuspension = time.Minute
-	// drainTimeout is how long an origin is given to finish the work of clients that have left.
-	drainTimeout = 10 * time.Second
 )
 
 // limiter protects an origin from more concurrent requests than it can use. It has no limit until
@@ -31,39 +29,55 @@ type limiter struct {
 	throughput      float64 // requests per second, averaged over several seconds
 
 	// Evidence collected since then; old events lose weight.
-	elapsed, arrivals, completions, timeouts float64
-	work                                     float64 // sum of the arrivals' typical times
-	samples, slowdown                        float64 // count and sum of slowdowns, see capacityFit
+	elapsed, arrivals, completions float64
+	work                           float64 // sum of the arrivals' typical times
+	slowdown                       average // logarithms of response times relative to the typical ones
 
 	// The limit is suspended when the origin contradicts the model of a saturated server.
 	suspendedAt, suspendedUntil time.Duration
 
-	effect limitEffect // since the origin last had no backlog
+	calmAt             time.Duration // when the origin last had no backlog
+	unlimited, limited average       // slowdowns since then, see isIneffective
+	busiest            *classState   // the class with the most requests in flight
 
-	queued, skipped    int     // requests that entered the queue, and that then skipped it
+	abandoned   float64       // recent share of requests whose clients gave up after a long wait
+	collapsedAt time.Duration // when that share rose above a half
+	timeout     float64       // the last such wait in seconds
+
 	expectedThroughput float64 // throughput that the limit must sustain
 	deficit            float64 // completions short of expectedThroughput
 	limitReachedAt     time.Duration
-	drainDeadline      time.Duration // until then, low throughput is not blamed on the limit
 }
 
 // addSample records the slowdown of a successful request.
-func (l *limiter) addSample(r *Metered, slowdown float64) {
+func (l *limiter) addSample(r *Metered, c *classState, slowdown float64) {
 	if l.limit == 0 || r.waiter != nil {
-		l.samples++
-		l.slowdown += slowdown
+		l.slowdown.add(slowdown)
 	}
-	l.addEffect(r, slowdown)
+	if c.backlogSince != l.calmAt {
+		c.backlogSince, c.backlog = l.calmAt, average{}
+	}
+	if excess := slowdown - math.Log(float64(r.concurrency))/2; r.waiter != nil {
+		l.limited.add(excess)
+	} else if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
+		l.unlimited.add(excess)
+		c.backlog.add(slowdown)
+	}
 }
 
-// addEffect adds a request to the comparison of response times with and without a limit.
-func (l *limiter) addEffect(r *Metered, slowdown float64) {
-	if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
-		l.effect.unlimited.add(r.concurrency, slowdown)
-	} else if r.waiter != nil {
-		l.effect.limited.add(r.concurrency, slowdown)
+// addEnd records whether the client of a request at the origin gave up after a long wait.
+func (l *limiter) addEnd(now time.Duration, abandoned bool, seconds float64) {
+	const memory = 16 // requests
+	if !l.isCollapsed() {
+		l.collapsedAt = now
+	}
+	if l.abandoned -= l.abandoned / memory; abandoned {
+		l.abandoned, l.timeout = l.abandoned+1.0/memory, seconds
 	}
 }
+
+// isCollapsed reports whether the origin mostly works for clients that have left.
+func (l *limiter) isCollapsed() bool { return l.abandoned > 0.5 }
 
 // limitForCapacity returns a limit that keeps an origin with that many slots busy.
 func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
@@ -83,7 +97,7 @@ func (m *Meter) adjustLimit(dt float64) {
 		l.throughput += (l.completions - l.throughput*(l.elapsed+dt)) /
 			(min((m.updatedAt-m.firstRequestAt).Seconds(), throughputMemory) + l.elapsed + dt)
 		l.decayEvidence(0)
-		l.effect = limitEffect{}
+		l.unlimited, l.limited, l.calmAt = average{}, average{}, m.updatedAt
 	default:
 		if l.elapsed += dt; l.elapsed > max(evidenceMemory, 16*m.meanCost) {
 			l.decayEvidence(0.5)
@@ -97,22 +111,18 @@ func (m *Meter) detectOverload(active int) {
 	l := &m.limiter
 	limit := limitForCapacity(min(l.slots, m.slots))
 	switch {
-	case l.collapsed():
-		l.expectedThroughput, l.drainDeadline = l.throughput, m.updatedAt+drainTimeout
+	case l.isCollapsed() && (!l.stalled() || (m.updatedAt-l.collapsedAt).Seconds() > 0.8*l.timeout):
+		// After a long stall, the origin may never catch up with the work of clients that have left.
+		l.expectedThroughput, l.suspendedUntil, l.unlimited = 0, 0, average{}
 		l.setLimit(limit, m.updatedAt)
 	case l.baselineSamples < minBaselineSamples || m.updatedAt-m.firstRequestAt < calmPeriod:
 		l.slots = m.slots
-	case m.limitSuspended() && l.effect.isEffective(): // the limit was lifted in error
-		l.setLimit(limit, m.updatedAt)
-		l.drainDeadline = m.updatedAt + drainTimeout
 	case m.limitSuspended():
 		if active > limit {
 			l.suspendedUntil = min(m.updatedAt+2*calmPeriod, l.suspendedAt+maxLimitSuspension)
 		}
-	case l.stalled() || m.turnover.isLow():
+	case l.stalled():
 		m.suspendLimit()
-	case l.samples >= 16 && l.elapsed >= 4*m.meanCost && !l.slowerThan(1.2):
-		l.slots = m.slots // the origin has kept its speed
 	case active >= 2*limit && l.saturated(active):
 		l.expectedThroughput = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
 		l.setLimit(limit, m.updatedAt)
@@ -120,11 +130,11 @@ func (m *Meter) detectOverload(active int) {
 }
 
 func (l *limiter) setLimit(limit int, now time.Duration) {
-	l.limit, l.deficit, l.limitReachedAt, l.queued, l.skipped = limit, 0, now, 0, 0
+	l.limit, l.deficit, l.limitReachedAt = limit, 0, now
 	l.decayEvidence(0)
 }
 
-// suspendLimit lifts the limit, and keeps it off until the backlog is gone or clients time out.
+// suspendLimit lifts the limit, and keeps it off until the backlog is gone.
 func (m *Meter) suspendLimit() {
 	l := &m.limiter
 	l.limit, l.suspendedAt, l.suspendedUntil = 0, m.updatedAt, m.updatedAt+2*calmPeriod
@@ -135,75 +145,67 @@ func (m *Meter) limitSuspended() bool { return m.updatedAt < m.limiter.suspended
 // decayEvidence multiplies the weight of the evidence by keep.
 func (l *limiter) decayEvidence(keep float64) {
 	l.elapsed, l.arrivals, l.completions = keep*l.elapsed, keep*l.arrivals, keep*l.completions
-	l.work *= keep
-	l.timeouts, l.samples, l.slowdown = keep*l.timeouts, keep*l.samples, keep*l.slowdown
+	l.work, l.slowdown = keep*l.work, average{keep * l.slowdown.count, keep * l.slowdown.sum}
 }
 
-// slowerThan reports whether responses take more than factor times their typical time.
-func (l *limiter) slowerThan(factor float64) bool { return l.slowdown > l.samples*math.Log(factor) }
-
-// demandDriven reports whether the backlog comes from more arrivals rather than fewer completions.
-func (l *limiter) demandDriven() bool { return l.arrivals+l.completions > 2*l.throughput*l.elapsed }
-
-// stalled reports whether throughput has dropped by itself, as it does when a database slows down.
-// Such an origin needs more concurrency, not less.
+// stalled reports whether throughput has dropped without a rise in arrivals, as it does when a
+// database slows down. Such an origin needs more concurrency, not less.
 func (l *limiter) stalled() bool {
 	usual := l.throughput * l.elapsed
-	return usual-l.completions > max(6, usual/2) && !l.demandDriven()
+	return usual-l.completions > max(6, usual/2) && l.arrivals+l.completions <= 2*usual
 }
 
 // saturated reports whether more demand has raised response times instead of throughput.
 func (l *limiter) saturated(active int) bool {
-	slow := l.samples >= 6 && l.slowerThan(1.3*math.Exp(0.7/math.Sqrt(l.samples)))
+	slow := l.slowdown.count >= 6 && l.slowdown.exceeds(1.3*math.Exp(0.7/math.Sqrt(l.slowdown.count)))
 	// An origin that thrashes returns too few responses to measure. Half would be back by now.
 	overdue := l.elapsed*l.arrivals >= 2*l.work && l.completions < l.arrivals/3 &&
-		(l.samples < 3 || l.slowerThan(1.2))
-	return (slow || overdue) && l.demandDriven() &&
+		(l.slowdown.count < 3 || l.slowdown.exceeds(1.2))
+	return (slow || overdue) && l.arrivals+l.completions > 2*l.throughput*l.elapsed &&
 		float64(active) >= l.completions/l.elapsed*minBacklogDuration.Seconds()
 }
-
-// collapsed reports whether nearly all requests time out, so that a limit can make nothing worse.
-func (l *limiter) collapsed() bool { return l.timeouts >= 8 && l.timeouts >= 4*l.samples }
-
-// originCallsItself reports whether many requests skip the queue. The admitted requests then mostly
-// wait for those, so their number does not show how busy the origin is.
-func (l *limiter) originCallsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
 
 // checkLimit raises or lifts a limit that costs throughput or is no longer needed.
 func (m *Meter) checkLimit(dt float64) {
 	l := &m.limiter
-	if l.timeouts > 0 && m.updatedAt < l.drainDeadline {
-		l.drainDeadline = m.updatedAt + drainTimeout
-	}
-	if l.queue.Len() > 0 && m.updatedAt >= l.drainDeadline {
+	if l.queue.Len() > 0 && !l.isCollapsed() {
 		l.deficit += 0.7 * l.expectedThroughput * dt
 	}
 	l.deficit = max(l.deficit-l.completions, 0)
-	l.completions, l.timeouts = 0, 0
-	switch measured := l.samples >= 12; {
-	case l.deficit > max(8, l.expectedThroughput/4), l.originCallsItself():
-		l.effect = limitEffect{} // these measurements must not bring the limit back
+	l.completions = 0
+	switch measured := l.slowdown.count >= 8; {
+	case l.deficit > max(8, l.expectedThroughput/4), l.isIneffective() && !l.isCollapsed():
 		m.suspendLimit()
-	case m.updatedAt >= l.drainDeadline && l.effect.isIneffective():
-		m.suspendLimit()
-	case measured && l.queue.Len() > 0 && !l.slowerThan(1.15): // the origin has idle workers
-		l.setLimit(l.limit+l.limit/4+1, m.updatedAt)
+	case measured && l.queue.Len() > 0 && !l.slowdown.exceeds(1.15): // the origin has idle workers
+		l.setLimit(l.limit+l.limit/2+1, m.updatedAt)
 	case measured:
 		l.decayEvidence(0)
 	case m.active() >= l.limit:
 		l.limitReachedAt = m.updatedAt
-	case m.updatedAt-l.limitReachedAt > calmPeriod && m.updatedAt >= l.drainDeadline:
+	case m.updatedAt-l.limitReachedAt > calmPeriod:
 		l.limit = 0
 	}
 	m.admitQueued()
 }
 
-// mustQueue reports whether a new request has to wait.
-func (m *Meter) mustQueue() bool { return m.limiter.limit > 0 && m.active() >= m.limiter.limit }
+// isAtLimit reports whether the origin has as many requests as the limit allows.
+func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.active() >= m.limiter.limit }
+
+// mustQueue reports whether a new request has to wait. If one class makes up most of the backlog,
+// it may have workers of its own, so the others pass until they are a crowd themselves.
+func (m *Meter) mustQueue(c *classState) bool {
+	l := &m.limiter
+	keptSpeed := c.backlogSince == l.calmAt && c.backlog.count >= 6 && !c.backlog.exceeds(1.35)
+	if !m.isAtLimit() || keptSpeed {
+		return false
+	}
+	others := m.inFlight - m.waiting - l.busiest.inFlight
+	return c == l.busiest || 2*others > l.busiest.inFlight || others >= 2*l.limit
+}
 
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
-	for l := &m.limiter; l.queue.Len() > 0 && !m.mustQueue(); {
+	for l := &m.limiter; l.queue.Len() > 0 && !m.isAtLimit(); {
 		m.admitWaiter(l.queue.next(m.updatedAt))
 	}
 }
@@ -211,43 +213,24 @@ func (m *Meter) admitQueued() {
 // admitWaiter moves a request from the queue to the origin.
 func (m *Meter) admitWaiter(w *waiter) {
 	m.limiter.queue.remove(w)
-	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.turnover.ended
+	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.ended
 	if w.wake != nil {
 		w.wake()
 	}
 }
 
-// limitEffect compares response times with and without a concurrency limit. Without one, a
-// saturated origin looks like one that has become slower while its traffic rose. With one, only a
-// saturated origin responds faster, in proportion to the drop in concurrency.
-type limitEffect struct{ unlimited, limited slowdownSums }
+// average is a mean with the number of its samples.
+type average struct{ count, sum float64 }
 
-// slowdownSums sums requests' slowdowns (see capacityFit) and the logarithms of their concurrency.
-type slowdownSums struct{ count, sum, logConcurrencySum float64 }
+func (a *average) add(v float64) { a.count, a.sum = a.count+1, a.sum+v }
 
-func (s *slowdownSums) add(level int, slowdown float64) {
-	s.count++
-	s.sum += slowdown
-	s.logConcurrencySum += math.Log(float64(level))
-}
+// exceeds reports whether the mean, which is a logarithm, is above that of factor.
+func (a average) exceeds(factor float64) bool { return a.sum > a.count*math.Log(factor) }
 
-// logReductions returns the logarithms of the factors by which the limit has cut response times and
-// concurrency. ok is false if there are too few samples.
-func (e *limitEffect) logReductions() (time, concurrency float64, ok bool) {
-	u, l := e.unlimited, e.limited
-	return u.sum/u.count - l.sum/l.count, u.logConcurrencySum/u.count - l.logConcurrencySum/l.count, u.count >= 6 && l.count >= 8
-}
-
-// isIneffective reports whether the origin is slow for a reason other than its concurrency.
-func (e *limitEffect) isIneffective() bool {
-	const tooSlow = 4 // times the typical response time; about 2 is normal at the limit
-	time, concurrency, ok := e.logReductions()
-	stillSlow := e.limited.count >= 4 && e.limited.sum > e.limited.count*math.Log(tooSlow)
-	return !e.isEffective() && (stillSlow || ok && time < concurrency/2)
-}
-
-// isEffective reports whether the limit has clearly helped.
-func (e *limitEffect) isEffective() bool {
-	time, concurrency, ok := e.logReductions()
-	return ok && concurrency > math.Ln2 && time > 0.8*concurrency
+// isIneffective reports whether the origin is slow for a reason other than its concurrency. Under a
+// limit, a saturated origin responds faster in proportion to the drop in concurrency. This one has
+// gained clearly less than half of that.
+func (l *limiter) isIneffective() bool {
+	a, b := l.unlimited, l.limited
+	return a.count >= 6 && b.count >= 8 && b.sum/b.count > a.sum/a.count+0.2*math.Sqrt(1/a.count+1/b.count)
 }

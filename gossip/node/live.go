@@ -26,15 +26,18 @@ type Live struct {
 	overdue           atomic.Int64 // see MarkOverdue
 	overdueAt         atomic.Int64 // time of the last MarkOverdue, see Nanos
 
-	health                       outlierDetector
-	failedAtLastSuccess          atomic.Uint64
-	lastSuccessAt, lastFailureAt atomic.Int64 // see Nanos; successes only while demoted
-	demotedAt                    atomic.Int64 // see Member.Demoted; 0 if not demoted
-	probeDue                     atomic.Bool
+	health              outlierDetector // of all classes
+	failedAtLastSuccess atomic.Uint64
+	probeDue            atomic.Bool
 
-	probeTurn       int    // only NewSnapshot uses it
-	sentAtLastProbe uint64 // requests sent to the farm before the last probe
-	boot            uint64 // the node's boot number in the last snapshot; only NewSnapshot uses it
+	farm     atomic.Pointer[farmHistory]              // nil unless the member is in a snapshot
+	lastSent [numClasses]atomic.Uint32                // farm.sent at the member's last request
+	classes  atomic.Pointer[[numClasses]classHistory] // nil until the first result
+
+	// Only NewSnapshot uses these:
+	slowAt    time.Time // when it was last measurably slower than its farm
+	demotedAt time.Time // see Member.Demoted
+	boot      uint64    // the node's boot number in the last snapshot
 }
 
 // backoffState describes a member that failed to connect or declined a request. It is allocated
@@ -52,13 +55,7 @@ const (
 )
 
 // Start counts a request that is about to be sent to the member.
-func (l *Live) Start() {
-	l.outstanding.Add(1)
-	l.chosen.Add(1)
-	if l.probeDue.Load() {
-		l.probeDue.Store(false)
-	}
-}
+func (l *Live) Start() { l.StartClass(0) }
 
 // End counts the end of a request counted by Start: its last byte was forwarded, or it failed.
 func (l *Live) End() { l.outstanding.Add(-1) }

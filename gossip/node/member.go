@@ -42,8 +42,11 @@ type Member struct {
 	Physical *Physical // nil for a node
 	Hash     uint64    // derived from Key; the same on all nodes and in all versions
 
-	// Demoted is when the member's [StatusMix] became much worse than its farm's, or zero.
+	// Demoted is since when the member has been failing in some class (see [Penalty]), or zero.
 	Demoted time.Time
+
+	capacity float64              // see Capacity
+	verdicts *[numClasses]verdict // nil if it has no penalty
 
 	hostPort string // cached by NewSnapshot; otherwise ""
 	path     string // see Path
@@ -66,6 +69,15 @@ func (m *Member) Slots() float64 {
 		return max(cmp.Or(m.Physical.Capacity, 1)*cmp.Or(m.Physical.Weight, 1), minSlots)
 	}
 	return 1
+}
+
+// Capacity returns Slots as balancing uses it, without the differences within the farm that are
+// probably noise or guesses.
+func (m *Member) Capacity() float64 {
+	if m.capacity > 0 {
+		return m.capacity
+	}
+	return m.Slots()
 }
 
 // Weight returns the positive multiplier of the member's share of requests. The default is 1.

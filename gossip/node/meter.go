@@ -14,7 +14,6 @@ type Meter struct {
 	createdAt time.Time  // the time.Duration timestamps below are relative to this
 	slots     float64
 	priorMu   float64 // see SetPrior
-	farmSlots float64 // the farm's LearnedSlots
 	options   MeterOptions
 	inFlight  int
 	tunnels   int
@@ -28,9 +27,7 @@ type Meter struct {
 
 	// Over the last few seconds, see muDecay and errorWindow.
 	decayedCompletions, decayedBusySeconds float64 // their ratio is Mu
-	decayedAt                              time.Duration
-	idleDecay                              time.Duration // replaces muDecay while idle, see SetFarm
-	recentErrors                           windowedErrors
+	recentErrors                           errorLog
 	health                                 outlierDetector
 
 	// Since the start.
@@ -38,31 +35,25 @@ type Meter struct {
 	serveTime time.Duration // moving average
 
 	firstRequestAt time.Duration
-	turnover       turnover
+	ended          uint64 // requests that were neither streams nor cheap
 	limiter        limiter
 	meanCost       float64 // recent mean of the requests' typical times, in seconds
 	fit            capacityFit
-	classes        classTimes
-	classWeight    float64 // the sum of the classes' weights
+	classes        classStates
 }
 
 const (
-	// muDecay is the time constant of the exponential decay of Mu's inputs.
-	muDecay = 3 * time.Second
+	// Mu's inputs decay more slowly without requests, so that a quiet farm knows its slow members.
+	muDecay, idleMuDecay = 3 * time.Second, time.Minute
 	// priorCompletions is the weight of the prior for Mu, in completions.
-	priorCompletions = 4
-	// decayStep is the minimum time between decays, because an exponential per request would
-	// dominate the cost. It shifts both inputs equally, by at most 0.33%, so Mu is barely affected.
-	decayStep = 10 * time.Millisecond
-	// minBusySeconds bounds the decay, so that an idle origin without a prior keeps its last Mu.
-	minBusySeconds = 1e-9
+	priorCompletions = 2
 	// serveTimeWeight is the weight of the newest request in ServeTime.
 	serveTimeWeight = 1.0 / 64
 )
 
 // NewMeter returns a meter for an origin that runs slots requests concurrently at full speed.
 func NewMeter(slots float64, now time.Time) *Meter {
-	return &Meter{slots: slots, createdAt: now, idleDecay: muDecay}
+	return &Meter{slots: slots, createdAt: now}
 }
 
 // MeterOptions configure a Meter.
@@ -79,7 +70,7 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 	defer m.mu.Unlock()
 	m.advance(now)
 	if !o.Learn || o.Slots != m.options.Slots {
-		m.slots = o.Slots
+		m.slots, m.fit = o.Slots, capacityFit{}
 	}
 	if m.options, m.limiter.enabled = o, o.Protect; !o.Protect {
 		m.limiter.limit = 0
@@ -89,20 +80,8 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 
 // SetFarm gives the meter the farm to compare its origin with. It includes SetPrior.
 func (m *Meter) SetFarm(f *Farm) {
-	// Idle members report their prior. If they are the majority, the plain median never changes,
-	// and one slow first response could keep them idle forever.
-	m.SetPrior(max(f.Mu, f.currentMu))
-	if f.Self != nil {
-		own := &f.Self.Live.health
-		m.health.setBaseline(StatusMix{own.failed.baselineShare(), own.rejected.baselineShare()})
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.farmSlots = f.LearnedSlots
-	// An idle origin's speed is forgotten once it has missed this many requests. So a recovered
-	// member of a busy farm returns soon, and a quiet farm remembers its slow members.
-	const missed = 15
-	m.idleDecay = time.Duration(min(max(missed/f.arrivalsPerMember, 1), 60) * float64(time.Second))
+	m.SetPrior(f.Mu)
+	m.health.setBaseline(f.mix)
 }
 
 // SetSlots changes the origin's capacity after a configuration reload.
@@ -114,9 +93,7 @@ func (m *Meter) SetSlots(slots float64, now time.Time) {
 }
 
 // SetPrior sets the service rate per slot to assume while there are few samples, normally
-// [Farm.Mu]. It weighs as much as four completions, so one long request does not make an origin
-// look slow, and an origin left idle for being slow is tried again. Zero or an invalid rate means
-// no prior.
+// [Farm.Mu]. It weighs as much as two completions. Zero or an invalid rate means no prior.
 func (m *Meter) SetPrior(mu float64) {
 	if !(mu > 0 && mu <= math.MaxFloat64 && priorCompletions/mu <= math.MaxFloat64) {
 		mu = 0
@@ -169,22 +146,31 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		return false
 	}
 	*r = Metered{meter: m, job: job, startedAt: m.updatedAt, concurrency: m.active() + 1, waiting: job.Stream}
-	r.endedAtStart, m.firstRequestAt = m.turnover.ended, cmp.Or(m.firstRequestAt, m.updatedAt)
+	r.endedAtStart, m.firstRequestAt = m.ended, cmp.Or(m.firstRequestAt, m.updatedAt)
 	if job.Stream {
 		m.waiting++
-	} else if m.countArrival(job.Class); m.mustQueue() && m.relativeCost(job.Class) > cheapRequestCost {
-		r.waiter = m.limiter.queue.add(m.updatedAt)
-		m.limiter.queued++
+	} else {
+		m.countArrival(r)
 	}
 	m.inFlight++
 	m.arrivals++
 	return true
 }
 
-func (m *Meter) countArrival(class uint64) {
-	const unknown = 5 // seconds assumed for a class without samples
-	m.limiter.arrivals++
-	m.limiter.work += cmp.Or(m.classes.forClass(class).seconds, unknown)
+// countArrival counts a request that is not a stream, and queues it if necessary.
+func (m *Meter) countArrival(r *Metered) {
+	l, class := &m.limiter, m.classes.forClass(r.job.Class)
+	if r.counted = class; l.busiest == nil || class.inFlight >= l.busiest.inFlight {
+		l.busiest = class
+	}
+	// A crowd of requests whose class has never had a response is probably long polls.
+	if m.relativeCost(r.job.Class) > cheapRequestCost && class.samples > 0 {
+		l.arrivals, l.work = l.arrivals+1, l.work+class.seconds
+		if m.mustQueue(class) {
+			r.waiter = l.queue.add(m.updatedAt)
+		}
+	}
+	class.inFlight++
 }
 
 // AddTunnels counts upgraded connections, which are no longer requests.
@@ -220,58 +206,48 @@ func (m *Meter) recordResponseTime(r *Metered) {
 		return
 	}
 	class, level, cost := m.classes.forClass(r.job.Class), float64(r.concurrency), m.relativeCost(r.job.Class)
+	if r.concurrency <= limitForCapacity(m.slots) {
+		class.addCalmSample(took.Seconds())
+	}
+	if class.isCacheHit(took.Seconds()) {
+		return
+	}
 	logTime, known := math.Log(took.Seconds()), class.samples > 0
 	slowdown := logTime - class.logTime
-	drift := m.fit.drift
 	if !known || r.concurrency <= limitForCapacity(m.slots) && m.limiter.limit == 0 {
-		if change := class.add(logTime - math.Log(max(level/m.slots, 1))); known {
-			m.fit.drift += change * class.weight / max(m.classWeight, 1)
-		}
+		class.add(logTime - math.Log(max(level/m.slots, 1)))
 	}
 	m.meanCost += (min(class.seconds, 20*cmp.Or(m.meanCost, class.seconds)) - m.meanCost) / 64
 	if !known || cost <= cheapRequestCost {
 		return
 	}
-	m.turnover.add(level, r.endedAtStart)
-	m.limiter.addSample(r, slowdown)
-	coldStart := r.endedAtStart == 0 // it began before the origin's first response
-	if m.options.Learn && !coldStart && !m.turnover.isLow() && !m.limitSuspended() {
-		m.fit.add(m.updatedAt, level, slowdown+drift, cost*cost)
-		class.weight, m.classWeight = class.weight+cost*cost, m.classWeight+cost*cost
-		// A sudden crowd may be long polls, so it must not raise the capacity.
-		if slots := m.fit.refit(m.updatedAt, m.slots, m.farmSlots); slots < m.slots || float64(m.active()) < 2*m.turnover.meanEnded+3 {
-			m.slots = slots
-		}
+	m.limiter.addSample(r, class, slowdown)
+	if !m.options.Learn || m.limitSuspended() || m.limiter.isCollapsed() { // few typical requests end
+		return
 	}
+	overtaken := max(min(r.concurrency-int(m.ended-r.endedAtStart), m.active()), 0)
+	m.slots = m.fit.add(m.options.Slots, level, float64(overtaken), slowdown, cost*cost)
 }
 
 // recordWork records the end of a request that the origin has worked on.
 func (m *Meter) recordWork(r *Metered, result Result) {
-	took, rate := (m.updatedAt - r.startedAt).Seconds(), m.serviceRate()
-	if class := m.classes.forClass(r.job.Class); result == Completed || result == Rejected {
-		m.limiter.completions++
-	} else if class.samples > 0 && took > max(8*class.seconds, 1) {
-		m.limiter.timeouts++
-		m.limiter.addEffect(r, math.Log(took/class.seconds))
-		m.limiter.queue.lastAbandonedAt = m.updatedAt
-	}
-	if m.relativeCost(r.job.Class) > cheapRequestCost {
-		m.turnover.ended++
-	}
+	l, class, took := &m.limiter, m.classes.forClass(r.job.Class), (m.updatedAt - r.startedAt).Seconds()
+	responded := result == Completed || result == Rejected
 	switch {
-	case result == Rejected && m.turnover.isLow():
-	case result == Rejected && rate > 0:
-		// It may have skipped the work, so it must leave the speed as it is.
-		m.decayedCompletions += rate * took / max(float64(r.concurrency)/m.slots, 1)
-	case result == Rejected:
+	case m.relativeCost(r.job.Class) <= cheapRequestCost:
+	case class.isCacheHit(took):
+		l.arrivals, l.work = max(l.arrivals-1, 0), max(l.work-class.seconds, 0)
+	default:
+		if m.ended++; responded {
+			l.completions++
+		}
+		l.addEnd(m.updatedAt, result == GaveUp && class.samples > 0 && took > max(2*class.seconds, 1), took)
+	}
+	if responded {
 		m.decayedCompletions++
-	case result == Completed:
-		if !m.turnover.isLow() {
-			m.decayedCompletions++
-		}
-		if !r.waitedLong && !r.waiting {
-			m.recordResponseTime(r)
-		}
+	}
+	if result == Completed && !r.waitedLong && !r.waiting {
+		m.recordResponseTime(r)
 	}
 }
 
@@ -279,15 +255,18 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result Result, took time.D
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	m.inFlight--
+	if m.inFlight--; r.counted != nil {
+		r.counted.inFlight--
+	}
 	if r.waiting {
 		m.waiting--
 	}
-	if w := r.waiter; w != nil && w.elem != nil {
-		m.limiter.queue.remove(w)
-		m.limiter.queue.lastAbandonedAt = m.updatedAt
-		return
-	} else if w != nil {
+	if w := r.waiter; w != nil {
+		m.limiter.queue.recordEnd(result == GaveUp, m.updatedAt-r.startedAt, m.updatedAt-w.since)
+		if w.elem != nil {
+			m.limiter.queue.remove(w)
+			return
+		}
 		r.startedAt, r.concurrency, r.endedAtStart = w.since, w.concurrency, w.endedAtStart
 	}
 	if !r.job.Stream {
@@ -300,7 +279,7 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result Result, took time.D
 		m.completions++
 	case Failed:
 		m.errors++
-		m.recentErrors.add(m.updatedAt)
+		m.recentErrors.add(now)
 	}
 	if !forPeer {
 		return
@@ -334,9 +313,7 @@ func (m *Meter) WorkLoad(now time.Time) Load {
 func (m *Meter) Load(now time.Time) Load {
 	l := m.WorkLoad(now)
 	if m.health.failed.isOutlier() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		l.InFlight += float64(min(m.recentErrors.count(m.updatedAt), int(2*m.slots)+1))
+		l.InFlight += float64(min(m.recentErrors.countWithin(now, errorWindow), int(2*l.Slots)+1))
 	}
 	return l
 }
@@ -386,76 +363,17 @@ func (m *Meter) advance(now time.Time) {
 	}
 	dt := (at - m.updatedAt).Seconds()
 	m.updatedAt = at
-	weight := 1.0 // of the busy time in this step
-	if since := at - m.decayedAt; since >= decayStep {
-		memory := m.idleDecay
-		if m.active() > 0 {
-			memory = muDecay
-		}
-		weight = m.decay(since.Seconds() / max(memory.Seconds(), 4*m.meanCost))
-		m.decayedAt = at
+	memory := max(muDecay.Seconds(), 4*m.meanCost)
+	if m.active() == 0 {
+		memory = idleMuDecay.Seconds()
 	}
+	lost := -math.Expm1(-dt / memory)
+	keep := max(1-lost, min(1, 1e-9/m.decayedBusySeconds)) // an idle origin keeps a meaningful ratio
+	m.decayedCompletions *= keep
+	m.decayedBusySeconds = keep*m.decayedBusySeconds + lost*memory*min(float64(m.active()), m.slots)
 	m.loadIntegral += float64(m.inFlight-m.waiting) * dt
-	if !m.turnover.isLow() {
-		m.decayedBusySeconds += weight * min(float64(m.active()), m.slots) * dt
-	}
 	m.adjustLimit(dt)
 }
 
-// decay ages Mu's inputs by the given number of time constants. It returns the mean remaining
-// weight of work that was spread evenly over that period.
-func (m *Meter) decay(times float64) float64 {
-	lost := -math.Expm1(-times)
-	keep := 1 - lost
-	if m.decayedBusySeconds > 0 {
-		// After a long idle period, both would be too small for a meaningful ratio.
-		keep = max(keep, min(1, minBusySeconds/m.decayedBusySeconds))
-	}
-	m.decayedCompletions *= keep
-	m.decayedBusySeconds *= keep
-	return lost / times
-}
-
-const (
-	// errorWindow is how long a failed request still counts as in flight. Otherwise a member that
-	// fails fast would look idle and attract the requests of all fronts.
-	errorWindow = 5 * time.Second
-	// errorWindowStep is the resolution: an error may count for up to one step longer.
-	errorWindowStep = 500 * time.Millisecond
-
-	errorWindowSteps = int64(errorWindow/errorWindowStep) + 1
-)
-
-// windowedErrors counts the errors of the last errorWindow. Times are relative to any fixed epoch.
-type windowedErrors struct {
-	steps    [errorWindowSteps]int // ring buffer of error counts per step
-	lastStep int64                 // the newest step in steps
-	total    int
-}
-
-func (e *windowedErrors) add(now time.Duration) {
-	e.expire(now)
-	e.steps[e.lastStep%errorWindowSteps]++
-	e.total++
-}
-
-func (e *windowedErrors) count(now time.Duration) int {
-	if e.total > 0 {
-		e.expire(now)
-	}
-	return e.total
-}
-
-// expire drops the steps that have left the window, or none if the clock went backwards.
-func (e *windowedErrors) expire(now time.Duration) {
-	step := int64(now / errorWindowStep)
-	if step-e.lastStep >= errorWindowSteps {
-		*e = windowedErrors{lastStep: step}
-	}
-	for e.lastStep < step {
-		e.lastStep++
-		old := &e.steps[e.lastStep%errorWindowSteps]
-		e.total -= *old
-		*old = 0
-	}
-}
+// errorWindow is how long a failed request counts as in flight in [Meter.Load].
+const errorWindow = 5 * time.Second

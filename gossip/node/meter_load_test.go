@@ -4,8 +4,6 @@ import (
 	"math"
 	"testing"
 	"time"
-
-	"pgregory.net/rapid"
 )
 
 // fails lets a request fail at once.
@@ -57,31 +55,6 @@ func TestOnlyFailuresCountAsLoadAfterEnd(t *testing.T) {
 	if got := m.Load(at(1)).InFlight; got != 0 {
 		t.Errorf("%v under way, want none", got)
 	}
-}
-
-// The ring of half seconds agrees with a list of all errors.
-func TestWindowedErrorsExpire(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		var late windowedErrors
-		var all []time.Duration
-		now := time.Duration(0)
-		for range rapid.IntRange(1, 60).Draw(rt, "events") {
-			now += time.Duration(rapid.IntRange(0, 7000).Draw(rt, "ms")) * time.Millisecond
-			for range rapid.IntRange(0, 3).Draw(rt, "errors") {
-				late.add(now)
-				all = append(all, now)
-			}
-			want := 0
-			for _, e := range all {
-				if now/errorWindowStep-e/errorWindowStep <= errorWindow/errorWindowStep {
-					want++
-				}
-			}
-			if got := late.count(now); got != want {
-				rt.Fatalf("%d errors count at %v, want %d of %v", got, now, want, all)
-			}
-		}
-	})
 }
 
 func TestLoadMatchesBeat(t *testing.T) {
@@ -149,10 +122,10 @@ func TestPriorOfMu(t *testing.T) {
 	}{
 		{"nothing is known", 0, func(*Meter) {}, 0, 0},
 		{"only the fleet is known", 20, func(*Meter) {}, 20, 20},
-		{"one long request weighs a fifth of a prior of four", 20, func(m *Meter) {
+		{"one long request is outweighed by the prior", 20, func(m *Meter) {
 			r := m.Begin(at(0))
-			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 5 completions in 1 s, less what was forgotten
-		}, 5, 6},
+			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 3 completions in 0.9 s, less the decay
+		}, 3.3, 4},
 		{"many outweigh it", 20, func(m *Meter) { busy(m, 4, 0, 0.5, 100) }, 2, 2.5},
 		{"they are forgotten while nobody asks", 20, func(m *Meter) {
 			busy(m, 4, 0, 0.5, 100)
@@ -163,7 +136,7 @@ func TestPriorOfMu(t *testing.T) {
 				m.Begin(at(0))
 			}
 			m.Load(at(10)) // up to three times four seconds' work, and 4 completions of 50 ms
-		}, 0.33, 0.37},
+		}, 0.16, 0.19},
 		{"a prior that is taken back", 0, func(m *Meter) {
 			m.SetPrior(20)
 			m.SetPrior(0)

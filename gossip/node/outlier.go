@@ -2,7 +2,6 @@ package node
 
 import (
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -17,7 +16,7 @@ type StatusMix struct {
 // at a member than in its farm. Concurrent updates may be lost, which does no harm.
 type outlierTest struct {
 	state    atomic.Uint64 // share of bad results, and evidence; see packFloats
-	baseline atomic.Uint64 // the share at the farm's other members, as float64 bits
+	baseline atomic.Uint64 // the share at the farm's median member, as float64 bits
 }
 
 const (
@@ -92,19 +91,9 @@ func (h *outlierDetector) setBaseline(baseline StatusMix) {
 	h.rejected.setBaseline(baseline.Rejected)
 }
 
-// RecordResult counts the result of a request towards the member's health. pinned says that the
-// request could not have gone to another member.
+// RecordResult is [Live.Record] for a page of an unknown class and duration.
 func (l *Live) RecordResult(now time.Time, r Result, pinned bool) {
-	l.health.add(r, pinned)
-	if failed := l.failed.Load(); (r == Completed || r == Rejected) && l.failedAtLastSuccess.Load() != failed {
-		l.failedAtLastSuccess.Store(failed)
-	}
-	switch {
-	case r == Completed && l.demotedAt.Load() != 0:
-		l.lastSuccessAt.Store(Nanos(now))
-	case r != Completed && r != GaveUp && !pinned:
-		l.lastFailureAt.Store(Nanos(now))
-	}
+	l.Record(now, Sample{Class: allPages, Result: r, Pinned: pinned})
 }
 
 // RecentErrors is Pending without the errors that say nothing about the member: those before its
@@ -117,7 +106,7 @@ func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
 	return min(n, l.Pending(now, window))
 }
 
-// ProbeDue reports whether a demoted member is to receive the next request, to see if it recovered.
+// ProbeDue reports whether a demoted member was due for a trial request at the last snapshot.
 func (l *Live) ProbeDue() bool { return l.probeDue.Load() }
 
 // StatusMix returns the member's own measurement if it announces one, and otherwise this agent's.
@@ -128,89 +117,9 @@ func (m *Member) StatusMix() StatusMix {
 	return m.Live.health.statusMix()
 }
 
-// worstMix includes this agent's own results, which show a farm-wide change before the beats do.
-func (m *Member) worstMix() StatusMix {
-	announced, seen := m.StatusMix(), m.Live.health.statusMix()
-	return StatusMix{max(announced.Failed, seen.Failed), max(announced.Rejected, seen.Rejected)}
-}
-
 func (s StatusMix) farAbove(baseline StatusMix) bool {
 	above := func(share, baseline float64) bool {
 		return baseline < maxBaselineShare && share > min(4*baseline+0.08, (1+baseline)/2)
 	}
 	return above(s.Failed, baseline.Failed) || above(s.Rejected, baseline.Rejected)
-}
-
-// isOutlier returns the verdict of the member's last beat, unless this agent saw a later result.
-func (m *Member) isOutlier() bool {
-	l := m.Live
-	if !m.Detailed() {
-		return l.health.isOutlier()
-	}
-	beat, good, bad := Nanos(m.Node.Heard), l.lastSuccessAt.Load(), l.lastFailureAt.Load()
-	return m.Service.Outlier && good <= max(beat, bad) || bad > beat && l.health.isOutlier()
-}
-
-// A demoted member is probed every probeInterval, but at most once in minRequestsPerProbe requests.
-const (
-	probeInterval       = 3 * time.Second
-	minRequestsPerProbe = 40
-)
-
-// demoteOutliers compares the members' results and demotes those that stand out, unless they are
-// more than half of the farm. rank is this node's place among the fronts.
-func (f *Farm) demoteOutliers(members []*Member, now time.Time, rank int) {
-	var failed, rejected []float64
-	var sent uint64
-	for _, m := range members {
-		sent += m.Live.Chosen()
-		mix := m.worstMix()
-		failed, rejected = append(failed, mix.Failed), append(rejected, mix.Rejected)
-	}
-	slices.Sort(failed)
-	slices.Sort(rejected)
-	var outliers []*Member
-	for _, m := range members {
-		mix := m.worstMix()
-		baseline := StatusMix{medianWithout(failed, mix.Failed), medianWithout(rejected, mix.Rejected)}
-		m.Live.health.setBaseline(baseline)
-		if m.isOutlier() && mix.farAbove(baseline) {
-			outliers = append(outliers, m)
-		} else if m.Live.demotedAt.Load() != 0 {
-			m.Live.demotedAt.Store(0)
-			m.Live.probeDue.Store(false)
-		}
-	}
-	if 2*len(outliers) > len(members) {
-		return
-	}
-	for _, m := range outliers {
-		l := m.Live
-		isNew := l.demotedAt.CompareAndSwap(0, Nanos(now))
-		m.Demoted = FromNanos(l.demotedAt.Load())
-		turn, ours := int(now.Sub(m.Demoted)/probeInterval), true
-		if m.Detailed() { // its beats tell all fronts the result, so they take turns
-			turn = int(time.Duration(m.Node.Sequence) * m.Node.Interval / probeInterval)
-			ours = turn%f.Fronts == rank
-		}
-		switch {
-		case isNew:
-			l.probeTurn, l.sentAtLastProbe = turn, sent-minRequestsPerProbe
-		case turn != l.probeTurn && ours && sent-l.sentAtLastProbe >= minRequestsPerProbe:
-			l.probeTurn, l.sentAtLastProbe = turn, sent
-			l.probeDue.Store(true)
-		}
-	}
-}
-
-// medianWithout returns the lower median of sorted without one occurrence of own, or 0.
-func medianWithout(sorted []float64, own float64) float64 {
-	if len(sorted) < 2 {
-		return 0
-	}
-	i := (len(sorted) - 2) / 2
-	if own <= sorted[i] {
-		i++
-	}
-	return sorted[i]
 }

@@ -57,8 +57,8 @@ func (l *Live) Heard(load Load, now time.Time) {
 }
 
 // startedSinceReport returns the number of requests sent since the last report, capped at own.
-func (l *Live) startedSinceReport(own float64) float64 {
-	return min(float64(int64(l.chosen.Load()-l.report.chosen.Load())), own)
+func (l *Live) startedSinceReport(own int64) float64 {
+	return float64(min(int64(l.chosen.Load()-l.report.chosen.Load()), own))
 }
 
 // Reckon estimates the member's load, busy, from its last report and this agent's requests since,
@@ -67,10 +67,12 @@ func (l *Live) startedSinceReport(own float64) float64 {
 // Errors and overdue requests are not included: ok is false if there were any since the last
 // success.
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
-	own := float64(l.Active())
+	own := l.Active()
 	inFlight, then := unpackFloats(l.report.counts.Load())
 	seconds, part = unpackFloats(l.report.rates.Load())
-	busy = max(own, inFlight+own-then) + (weight-1)*l.startedSinceReport(own)
+	if busy = float64(own) + (weight-1)*l.startedSinceReport(own); inFlight > then {
+		busy += inFlight - then
+	}
 	return l.report.receivedAt.Load(), busy, seconds, part, l.failed.Load() == l.failedAtLastSuccess.Load() && l.overdue.Load() == 0
 }
 
@@ -79,7 +81,7 @@ func (l *Live) LastHeard() Heard {
 	var h Heard
 	if h.At = l.report.receivedAt.Load(); h.At != 0 {
 		h.InFlight, h.Own = unpackFloats(l.report.counts.Load())
-		h.Begun = l.startedSinceReport(float64(l.Active()))
+		h.Begun = l.startedSinceReport(l.Active())
 		perRequest, perSlot := unpackFloats(l.report.rates.Load())
 		h.Slots, h.Mu = 1/perSlot, 1/perRequest
 		failed := l.report.failed.Load()

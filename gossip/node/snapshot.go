@@ -74,10 +74,10 @@ func NewSnapshot(p Parts) *Snapshot {
 		s.addMember(m, p.Live)
 	}
 	slices.SortFunc(s.Farms, func(a, b *Farm) int { return strings.Compare(a.Name, b.Name) })
-	fleet, rank := newFleet(&p, s.Nodes), frontRank(&p, s.Nodes)
+	fleet := newFleet(&p, s.Nodes)
 	for _, f := range s.Farms {
 		f.Fleet, f.live, f.Others = fleet, p.Live, p.Others.forFarm(f.Name)
-		f.aggregateLoad(p.Taken, rank)
+		f.aggregateLoad(p.Taken)
 	}
 	return s
 }

@@ -5,21 +5,14 @@ import (
 	"time"
 )
 
-const (
-	// staleAfter is the wait after which a request yields to newer ones, whose clients are more
-	// likely to still be there.
-	staleAfter = 1800 * time.Millisecond
-	// lifoAfter is how long the queue must be non-empty for the newest request to go first.
-	lifoAfter = 4 * time.Second
-	// starveAfter is the wait after which a stale request goes first, unless clients give up.
-	starveAfter = 8 * time.Second
-)
-
-// waitQueue holds the requests beyond the limiter's limit.
+// waitQueue holds the requests beyond the limiter's limit, in order of arrival.
 type waitQueue struct {
-	fresh, stale    list.List // of *waiter, oldest first
-	nonEmptySince   time.Duration
-	lastAbandonedAt time.Duration // when a client last gave up; 0 if never
+	list.List // of *waiter
+
+	// Recent means over the delayed requests:
+	gaveUp   float64       // the share whose clients gave up
+	timeout  time.Duration // how long those clients waited
+	atOrigin time.Duration // how long the others took once they were admitted
 }
 
 // waiter is a request in a waitQueue.
@@ -27,43 +20,42 @@ type waiter struct {
 	elem         *list.Element // nil once it has left the queue
 	since        time.Duration // when it entered the queue, or was admitted
 	concurrency  int           // active requests when it was admitted
-	endedAtStart uint64        // turnover.ended when it was admitted
+	endedAtStart uint64        // Meter.ended when it was admitted
 	wake         func()
 }
 
-func (q *waitQueue) Len() int { return q.fresh.Len() + q.stale.Len() }
-
 func (q *waitQueue) add(now time.Duration) *waiter {
-	if q.Len() == 0 {
-		q.nonEmptySince = now
-	}
 	w := &waiter{since: now}
-	w.elem = q.fresh.PushBack(w)
+	w.elem = q.PushBack(w)
 	return w
 }
 
 func (q *waitQueue) remove(w *waiter) {
-	q.fresh.Remove(w.elem) // a list ignores elements of another
-	q.stale.Remove(w.elem)
+	q.Remove(w.elem)
 	w.elem = nil
 }
 
-// next returns the request to admit. The queue must not be empty.
+// recordEnd records the end of a delayed request that began, or was admitted, so long ago.
+func (q *waitQueue) recordEnd(gaveUp bool, sinceStart, sinceAdmission time.Duration) {
+	const memory = 32 // requests
+	if q.gaveUp -= q.gaveUp / memory; gaveUp {
+		q.gaveUp += 1.0 / memory
+		q.timeout += time.Duration(float64(sinceStart-q.timeout) / (q.gaveUp * memory))
+	} else {
+		q.atOrigin += (sinceAdmission - q.atOrigin) / (memory / 2)
+	}
+}
+
+// next returns the oldest request. While clients are giving up, it passes over the requests that
+// would time out at the origin, which would otherwise work only for clients that leave. A request
+// that outlasts the timeout gets its place back. The queue must not be empty.
 func (q *waitQueue) next(now time.Duration) *waiter {
-	of := func(e *list.Element) *waiter { return e.Value.(*waiter) }
-	for q.fresh.Len() > 0 && now-of(q.fresh.Front()).since > staleAfter {
-		w := of(q.fresh.Front())
-		q.remove(w)
-		w.elem = q.stale.PushBack(w)
+	const minShare = 0.03
+	from, to := max(q.timeout-2*q.atOrigin, q.timeout/2), q.timeout*6/5
+	for e := q.Front(); ; e = e.Next() {
+		w := e.Value.(*waiter)
+		if q.gaveUp < minShare || now-w.since < from || now-w.since > to || e.Next() == nil {
+			return w
+		}
 	}
-	patient := q.lastAbandonedAt == 0 || now-q.lastAbandonedAt > starveAfter
-	switch {
-	case patient && q.stale.Len() > 0 && now-of(q.stale.Front()).since > starveAfter:
-		return of(q.stale.Front())
-	case q.fresh.Len() == 0:
-		return of(q.stale.Back())
-	case !patient && now-q.nonEmptySince > lifoAfter:
-		return of(q.fresh.Back())
-	}
-	return of(q.fresh.Front())
 }

@@ -4,7 +4,6 @@ package hedging
 
 import (
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -62,19 +61,6 @@ func (p *RouteLatency) updateP90(t, median int64) {
 	if p90 = min(max(t, p90-p90/72), p90+p90/8, OverdueFactor*median); p90 != before {
 		p.P90.Store(p90)
 	}
-}
-
-// BeatsShowHealthy reports whether the member's beats show it completing requests at a rate
-// comparable to its farm's. One of several fronts sees too few responses to tell. Beats are ignored
-// for waits much shorter than their interval.
-func BeatsShowHealthy(member *node.Live, farm *node.Farm, now time.Time, waited time.Duration) bool {
-	i := slices.IndexFunc(farm.Candidates, func(m *node.Member) bool { return m.Live == member })
-	if i < 0 || !farm.Candidates[i].Answers() {
-		return false
-	}
-	m := farm.Candidates[i]
-	return waited >= m.Node.Interval/4 && m.Age(now) <= m.Node.Beats(1.5) && m.Service.Completions > 0 &&
-		2*OverdueFactor*m.Mu() >= farm.Mu
 }
 
 const maxComparedMembers = 64

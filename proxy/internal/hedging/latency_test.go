@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 )
 
@@ -27,28 +26,6 @@ func TestALongTailIsNotOverdue(t *testing.T) {
 		}
 		if got := time.Duration(p.P90.Load()); got < c.least || got > c.most {
 			t.Errorf("%s: %v counts as long, want %v to %v", name, got, c.least, c.most)
-		}
-	}
-}
-
-func TestBeatsShowHealthy(t *testing.T) {
-	for name, c := range map[string]struct {
-		member      string
-		completions float64
-		waited      time.Duration
-		well        bool
-	}{
-		"three times slower is well":       {"mu=3", 9, time.Second, true},
-		"ten times slower is not":          {"mu=1", 3, time.Second, false},
-		"who completes nothing is not":     {"mu=10", 0, time.Second, false},
-		"an old beat says nothing":         {"mu=10 age=2s", 9, time.Second, false},
-		"nor does any of a wait of 100 ms": {"mu=10", 9, 100 * time.Millisecond, false},
-	} {
-		farm := candidacytest.Cluster("a mu=10\nb mu=10\nasked " + c.member)
-		m := candidacytest.Member(farm, "asked")
-		m.Service.Completions = c.completions
-		if got := BeatsShowHealthy(m.Live, farm, candidacytest.Now(), c.waited); got != c.well {
-			t.Errorf("%s: %v", name, got)
 		}
 	}
 }

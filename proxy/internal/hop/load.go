@@ -3,8 +3,6 @@ package hop
 import (
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"backhand/gossip/node"
 )
@@ -75,43 +73,4 @@ func isDigits(s string) bool {
 		}
 	}
 	return s != ""
-}
-
-// Backoff doubles load limits while requests are refused more than once on average. All members are
-// busy then, and further refusals would only add load.
-type Backoff struct {
-	Epoch    time.Time    // from which seconds are counted
-	second   atomic.Int64 // the current window
-	requests atomic.Int64 // sent with a limit
-	refusals atomic.Int64 // because of a limit
-	active   atomic.Bool  // the previous second had more refusals than requests
-}
-
-func (b *Backoff) RecordRequest(now time.Time) {
-	b.rollWindow(now)
-	b.requests.Add(1)
-}
-
-func (b *Backoff) RecordRefusal(now time.Time) {
-	b.rollWindow(now)
-	b.refusals.Add(1)
-}
-
-// Factor returns the current multiplier for load limits.
-func (b *Backoff) Factor(now time.Time) float64 {
-	b.rollWindow(now)
-	if b.active.Load() {
-		return 2
-	}
-	return 1
-}
-
-// rollWindow starts a new second if one is due. Concurrent counts may land in either window.
-func (b *Backoff) rollWindow(now time.Time) {
-	s, old := int64(now.Sub(b.Epoch)/time.Second), b.second.Load()
-	if s <= old || !b.second.CompareAndSwap(old, s) {
-		return
-	}
-	requests, refusals := b.requests.Swap(0), b.refusals.Swap(0)
-	b.active.Store(s == old+1 && refusals > requests)
 }

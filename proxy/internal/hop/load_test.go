@@ -4,7 +4,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -128,42 +127,5 @@ func TestLoadHeaderAllocatesNothing(t *testing.T) {
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
-	}
-}
-
-func TestBackoff(t *testing.T) {
-	start := time.Date(2000, 1, 1, 0, 0, 0, 900_000_000, time.UTC)
-	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
-	count := func(b *Backoff, ms, requests, refusals int) {
-		for range requests {
-			b.RecordRequest(at(ms))
-		}
-		for range refusals {
-			b.RecordRefusal(at(ms))
-		}
-	}
-	b := &Backoff{Epoch: start}
-	for _, tc := range []struct {
-		what               string
-		ms                 int
-		requests, refusals int
-		want               float64 // at that time, before they come
-	}{
-		{"at first", 0, 10, 10, 1},
-		{"as many refusals as requests", 1000, 10, 11, 1},
-		{"more refusals than requests, in the second that goes on", 1999, 0, 0, 1},
-		{"in the second behind it", 2000, 10, 25, 2},
-		{"at its end", 2999, 0, 0, 2},
-		{"and still", 3000, 10, 9, 2},
-		{"when it is over", 4000, 1, 5, 1},
-		{"nothing for a while", 6000, 1, 5, 1},
-		{"on again", 7000, 0, 0, 2},
-		{"a clock that went back changes nothing", 100, 0, 0, 2},
-		{"long afterwards", 1000_000, 0, 0, 1},
-	} {
-		if got := b.Factor(at(tc.ms)); got != tc.want {
-			t.Errorf("%s: limits are multiplied by %v, want %v", tc.what, got, tc.want)
-		}
-		count(b, tc.ms, tc.requests, tc.refusals)
 	}
 }

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"math"
+	"slices"
+	"testing"
+	"time"
+)
+
+// serve sends a batch of requests at once and ends each after its time. It returns when the last
+// one has ended.
+func serve(m *Meter, from float64, seconds ...float64) float64 {
+	all, _ := admit(m, at(from), 1, len(seconds))
+	sorted := slices.Sorted(slices.Values(seconds))
+	for _, took := range slices.Compact(sorted) {
+		for i := range all {
+			if seconds[i] == took {
+				all[i].End(at(from+took), Completed, 0, false)
+			}
+		}
+	}
+	return from + slices.Max(seconds)
+}
+
+func learningMeter(cpus float64) *Meter {
+	m := NewMeter(cpus, at(0))
+	m.Configure(MeterOptions{Slots: cpus, Learn: true}, at(0))
+	return m
+}
+
+func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
+	m, now := learningMeter(4), 0.0
+	for range 40 {
+		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+	}
+	if got := read(m, at(now)).Slots; got != 1 {
+		t.Errorf("capacity of a single worker is %v", got)
+	}
+}
+
+// Cold workers are slow while many requests are active, but those requests overtake each other.
+func TestSlownessIsNotLearnedAsLowCapacity(t *testing.T) {
+	for overtaken, want := range map[float64]float64{0: 1, 3: 4} {
+		var f capacityFit
+		var got float64
+		for range 100 {
+			f.add(4, 1, 0, 0, 1)
+			got = f.add(4, 4, overtaken, math.Log(4), 1)
+		}
+		if got != want {
+			t.Errorf("after overtaking %v requests, capacity is %v, want %v", overtaken, got, want)
+		}
+	}
+}
+
+func TestCacheHitsAreNotLearnedAsCapacity(t *testing.T) {
+	m, now := learningMeter(2), 0.0
+	for range 40 {
+		now = serve(m, serve(m, now, 0.001), 0.5)
+	}
+	for range 20 {
+		now = serve(m, now, slices.Concat([]float64{0.5, 0.5}, slices.Repeat([]float64{0.001}, 14))...)
+	}
+	if got := read(m, at(now)).Slots; got > 3 {
+		t.Errorf("capacity is %v after two concurrent misses, want at most 3", got)
+	}
+}
+
+func TestStallIsNotLearnedAsCapacity(t *testing.T) {
+	m, now := learningMeter(8), 0.0
+	for range 100 {
+		now = serve(m, now, 0.1, 0.1)
+	}
+	serve(m, now, slices.Repeat([]float64{5}, 8)...)
+	if got := read(m, at(now+5)).Slots; got != 8 {
+		t.Errorf("capacity is %v, want 8", got)
+	}
+}
+
+func TestNothingIsLearnedDuringAStallOrCollapse(t *testing.T) {
+	for _, l := range []limiter{{suspendedUntil: time.Hour}, {abandoned: 1e9}} {
+		m, now := learningMeter(4), 0.0
+		m.limiter.suspendedUntil, m.limiter.abandoned = l.suspendedUntil, l.abandoned
+		for range 40 {
+			now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+		}
+		if got := read(m, at(now)).Slots; got != 4 {
+			t.Errorf("capacity is %v, want 4", got)
+		}
+	}
+}
+
+func TestIdleOriginRemembersThatItIsSlow(t *testing.T) {
+	m := NewMeter(4, at(0))
+	m.SetPrior(10)
+	if got := read(m, at(serve(m, 0, 1, 1, 1)+20)).Mu; got > 3 {
+		t.Errorf("Mu is %v after 20 idle seconds, want at most 3", got)
+	}
+}

@@ -1,0 +1,147 @@
+package node
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Class groups the requests that the same part of an application probably serves. Members are
+// compared within a class, so that quick static files say nothing about pages.
+type Class uint8
+
+// Classes are hash buckets. Static files have their own, so they never share one with pages.
+const (
+	pageClasses = 24
+	fileClasses = 7
+	// allPages reveals a dead application before each of its many classes has failed repeatedly.
+	allPages   Class = pageClasses + fileClasses
+	numClasses       = allPages + 1
+)
+
+// ClassOf returns the class of a request, which depends on the method, the host, and the top
+// directory and file extension of the path. A GET without host and path has the zero class.
+func ClassOf(method, host, path string) Class {
+	dir, ext := splitClassPath(path)
+	var h uint32
+	for _, s := range [...]string{strings.TrimPrefix(method, "GET"), host, dir, ext} {
+		for i := range len(s) {
+			h = (h ^ uint32(s[i])) * 16777619 // FNV-1a
+		}
+	}
+	switch h ^= h >> 16; ext {
+	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif",
+		".ico", ".woff", ".woff2", ".ttf", ".mp4", ".webm", ".pdf", ".txt", ".wasm":
+		return Class(pageClasses + h%fileClasses)
+	}
+	return Class(h % pageClasses)
+}
+
+// splitClassPath returns "/api/" and ".json" for "/api/items/7.json". Either may be empty.
+func splitClassPath(path string) (dir, ext string) {
+	if i := strings.LastIndexByte(path, '.'); i > strings.LastIndexByte(path, '/') && len(path)-i <= len(".woff2") {
+		ext = path[i:]
+	}
+	if i := strings.IndexByte(path[min(1, len(path)):], '/'); i >= 0 {
+		dir = path[:i+2]
+	}
+	return dir, ext
+}
+
+// classHistory holds this agent's results for one class at one member. Concurrent updates may be
+// lost, which does no harm.
+type classHistory struct {
+	health    outlierDetector
+	quick     outlierTest
+	quickTime atomic.Int64           // a response below this duration is implausibly quick
+	badRun    atomic.Int64           // bad results since the last success
+	lastBadAt atomic.Int64           // see Nanos
+	label     atomic.Pointer[string] // describes the requests that made it an outlier
+
+	// The logarithms of the response times. Requests add to newCount and newSums, and NewSnapshot
+	// moves those into the decaying sums.
+	newCount, newSums     atomic.Uint64
+	count, sum, sumSquare float64
+}
+
+// StartClass is like Start for a request of a known class.
+func (l *Live) StartClass(c Class) {
+	l.outstanding.Add(1)
+	l.chosen.Add(1)
+	if farm := l.farm.Load(); farm != nil {
+		if l.lastSent[c].Store(farm.sent[c].Add(1)); c < pageClasses {
+			l.lastSent[allPages].Store(farm.sent[allPages].Add(1))
+		}
+	}
+}
+
+// Skipped returns how many requests of the class this agent has sent to the rest of the farm since
+// it last sent one to this member.
+func (l *Live) Skipped(c Class) uint32 {
+	last, farm := l.lastSent[c].Load(), l.farm.Load() // last first, or it could exceed farm.sent
+	if farm == nil {
+		return 0
+	}
+	return farm.sent[c].Load() - last
+}
+
+// Sample describes a finished request to [Live.Record].
+type Sample struct {
+	Class              Class
+	Method, Host, Path string // as passed to ClassOf; they are not retained
+	Result             Result
+	Took               time.Duration // until the response headers; 0 if that is not meaningful
+	Pinned             bool          // the request could not have gone to another member
+}
+
+// Record adds a finished request to the member's history. The time and a bad result of a pinned
+// request may be particular to its client, and do not count.
+func (l *Live) Record(now time.Time, s Sample) {
+	l.health.add(s.Result, s.Pinned)
+	if n := l.failed.Load(); (s.Result == Completed || s.Result == Rejected) && l.failedAtLastSuccess.Load() != n {
+		l.failedAtLastSuccess.Store(n)
+	}
+	if s.Result == GaveUp || s.Result != Completed && s.Pinned {
+		return
+	}
+	if l.classes.Load() == nil {
+		l.classes.CompareAndSwap(nil, new([numClasses]classHistory))
+	}
+	all := l.classes.Load()
+	h, pages := &all[s.Class], &all[allPages]
+	h.add(now, &s, true)
+	if s.Class < pageClasses { // a class that keeps failing counts once
+		pages.add(now, &s, h.badRun.Load() <= 1)
+	}
+	if s.Took <= 0 || s.Pinned {
+		return
+	}
+	h.quick.add(int64(s.Took) < h.quickTime.Load())
+	if s.Result == Completed {
+		t := math.Log((s.Took + timeResolution).Seconds())
+		sum, sumSquare := unpackFloats(h.newSums.Load())
+		h.newSums.Store(packFloats(sum+t, sumSquare+t*t))
+		h.newCount.Add(1)
+	}
+}
+
+// timeResolution is added to response times, because smaller differences are mostly noise.
+const timeResolution = time.Millisecond
+
+func (h *classHistory) add(now time.Time, s *Sample, isEvidence bool) {
+	if isEvidence {
+		h.health.add(s.Result, false)
+	}
+	if s.Result == Completed {
+		h.badRun.Store(0)
+		return
+	}
+	h.badRun.Add(1)
+	if h.lastBadAt.Store(Nanos(now)); s.Method != "" && h.health.isOutlier() {
+		dir, ext := splitClassPath(s.Path)
+		label := Printable(fmt.Sprintf("%.10s %.60s/%.30s*%s", s.Method, s.Host, strings.TrimPrefix(dir, "/"), ext))
+		h.label.Store(&label)
+	}
+}

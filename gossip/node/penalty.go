@@ -1,0 +1,257 @@
+package node
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// Each snapshot compares the members of a farm, class by class, with the median member. So at most
+// half of them are penalized. A penalty is suspended whenever the member has been skipped for a
+// certain number of requests, so that it can show that the cause has ended.
+
+const (
+	// slowTolerance is how many times slower than its farm a member must be to be penalized.
+	slowTolerance = 1.5
+	// A slow member gets warmUpRate requests per second from all fronts together, so that it can
+	// warm up, but within these fractions of its share.
+	warmUpRate                 = 2
+	minSlowShare, maxSlowShare = 0.1, 1.0 / 3
+	// quickFactor is how many times quicker than the farm's an implausible response is.
+	quickFactor = 10
+	// Response times are remembered for memoryRounds requests per member, and at least minMemory.
+	memoryRounds          = 24
+	minMemory, rateMemory = 1, 2 // seconds
+
+	// A failing member is tried again after probeInterval and minRequestsPerProbe requests. Its
+	// demotion ends with a success, or maxProbeInterval after its last failure.
+	probeInterval       = 3 * time.Second
+	maxProbeInterval    = time.Minute
+	minRequestsPerProbe = 40
+)
+
+// Penalty is the reason to send fewer requests of a class to a member. The zero value means none.
+type Penalty struct {
+	Slowness float64 // how many times longer than the farm's its responses take
+	Quick    bool    // its responses are implausibly quick, and it has had its turn
+	Failing  bool    // it returns far more errors, 4xx or redirects than the farm
+	Down     bool    // it is Failing, and its latest requests have all failed
+}
+
+// verdict is the result of comparing a member with its farm in one class.
+type verdict struct {
+	Penalty
+	// The penalty for speed, and for errors, applies until the member has skipped so many requests.
+	speedSkips, errorSkips uint32
+}
+
+// farmHistory is the state that the members of a farm share across snapshots.
+type farmHistory struct {
+	sent        [numClasses]atomic.Uint32 // requests; the numbers wrap around
+	sentBefore  [numClasses]uint32        // at the previous snapshot
+	rate        [numClasses]float64       // recent requests per second
+	usualActive float64                   // recent mean of the active requests per member
+	comparedAt  time.Time
+}
+
+// Penalty returns the member's penalty for the next request of the class.
+func (m *Member) Penalty(c Class) (p Penalty) {
+	if m.verdicts == nil {
+		return p
+	}
+	v, skipped := &m.verdicts[c], m.Live.Skipped(c)
+	if skipped < v.speedSkips {
+		p.Slowness, p.Quick = v.Slowness, v.Quick
+	}
+	if skipped < v.errorSkips {
+		p.Failing, p.Down = true, v.Down
+	}
+	if v = &m.verdicts[allPages]; c < pageClasses && m.Live.Skipped(allPages) < v.errorSkips {
+		p.Failing, p.Down = true, p.Down || v.Down
+	}
+	return p
+}
+
+// FailingRequests describes the classes that keep failing at a demoted member, as in
+// "GET example.com/api/*". Three failures by chance are not enough. The text comes from clients.
+func (m *Member) FailingRequests() (labels []string) {
+	for c := 0; m.verdicts != nil && m.Live.classes.Load() != nil && c < len(m.verdicts); c++ {
+		h := &m.Live.classes.Load()[c]
+		if label, mix := h.label.Load(), h.health.statusMix(); m.verdicts[c].Failing && label != nil && mix.Failed+mix.Rejected > 0.1 {
+			labels = append(labels, *label)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(labels)))
+}
+
+func (m *Member) verdict(c Class) *verdict {
+	if m.verdicts == nil {
+		m.verdicts = new([numClasses]verdict)
+	}
+	return &m.verdicts[c]
+}
+
+// comparison compares the live members of a farm for one snapshot.
+type comparison struct {
+	farm     *Farm
+	now      time.Time
+	capacity float64 // of all members
+}
+
+// classMember is a member with its history in the class that is being compared.
+type classMember struct {
+	*Member
+	*classHistory
+}
+
+// compareMembers sets the members' verdicts.
+func (f *Farm) compareMembers(members []*Member, now time.Time) {
+	k, h := comparison{farm: f, now: now}, f.history
+	seconds := max(now.Sub(h.comparedAt), 0).Seconds()
+	h.comparedAt, f.mix = now, medianMix(members, (*Member).StatusMix)
+	for _, m := range members {
+		k.capacity += m.Capacity()
+	}
+	for _, m := range members {
+		m.Live.health.setBaseline(f.mix)
+		m.Live.probeDue.Store(false)
+		for c := Class(0); m.reportedSlowness(f) > slowTolerance && c < allPages; c++ {
+			k.setSlowness(m, c, m.reportedSlowness(f))
+		}
+		if m.Live.classes.Load() == nil && m.announcesFailures(f) { // as for the Athena API
+			k.demote(m, allPages, true, uint32(minRequestsPerProbe*f.Fronts))
+		}
+	}
+	var measured []classMember
+	for c := range numClasses {
+		total := h.sent[c].Load()
+		measured = measured[:0]
+		for i := 0; total > 0 && i < len(members); i++ {
+			if l := members[i].Live; l.lastSent[c].Load() > 0 && l.classes.Load() != nil {
+				measured = append(measured, classMember{members[i], &l.classes.Load()[c]})
+			}
+		}
+		sent := float64(total - h.sentBefore[c])
+		h.sentBefore[c], h.rate[c] = total, (h.rate[c]*rateMemory+sent)/(rateMemory+seconds)
+		k.compareTimes(c, measured, math.Exp(-min(sent/float64(len(members))/memoryRounds, seconds/minMemory)))
+		k.compareResults(c, measured)
+	}
+	for _, m := range members {
+		m.Live.demotedAt = m.Demoted
+	}
+}
+
+// announcesFailures reports whether the member's beats say that it fails far more than its farm.
+func (m *Member) announcesFailures(f *Farm) bool {
+	return m.Detailed() && m.Service.Outlier && m.Service.Mix.farAbove(f.mix)
+}
+
+// reportedSlowness returns how many times slower than its farm the member says it is. That depends
+// on the mix of its requests, so compareTimes overrules it.
+func (m *Member) reportedSlowness(f *Farm) float64 {
+	if m.Mu() <= 0 || f.Uncertain {
+		return 1
+	}
+	return f.Mu / m.Mu()
+}
+
+// lowerMedian returns the lower median of the values that are not NaN, or 0 if there are none.
+func lowerMedian[T any](all []T, value func(T) float64) float64 {
+	values := make([]float64, 0, 64)
+	for _, x := range all {
+		if v := value(x); !math.IsNaN(v) {
+			values = append(values, v)
+		}
+	}
+	if slices.Sort(values); len(values) == 0 {
+		return 0
+	}
+	return values[(len(values)-1)/2]
+}
+
+func medianMix[T any](all []T, mix func(T) StatusMix) StatusMix {
+	failed := lowerMedian(all, func(x T) float64 { return mix(x).Failed })
+	return StatusMix{failed, lowerMedian(all, func(x T) float64 { return mix(x).Rejected })}
+}
+
+// skipsForShare returns how many requests a member skips between two of its own, if it gets the
+// given fraction of its capacity's share.
+func (k *comparison) skipsForShare(m *Member, fraction float64) uint32 {
+	return uint32(min(math.Round(k.capacity/m.Capacity()/fraction)-1, math.MaxInt32))
+}
+
+// setSlowness sets or clears the penalty for being slow.
+func (k *comparison) setSlowness(m *Member, c Class, slowness float64) {
+	if slowness > slowTolerance {
+		v := m.verdict(c)
+		fraction := warmUpRate * k.farm.Share / (k.farm.history.rate[c] * m.Capacity() / k.capacity)
+		v.Slowness, v.speedSkips = slowness, k.skipsForShare(m, min(max(fraction, minSlowShare), maxSlowShare))
+	} else if m.verdicts != nil {
+		m.verdicts[c] = verdict{}
+	}
+}
+
+// compareTimes finds the slow and the implausibly quick members. Older samples get the weight keep.
+func (k *comparison) compareTimes(c Class, members []classMember, keep float64) {
+	squares, degrees := 1.0, 1.0 // assume widely varying times until there are samples
+	for _, m := range members {
+		sum, sumSquare := unpackFloats(m.newSums.Swap(0))
+		m.count = keep*m.count + float64(m.newCount.Swap(0))
+		if m.sum, m.sumSquare = keep*m.sum+sum, keep*m.sumSquare+sumSquare; m.count > 1 {
+			squares, degrees = squares+max(m.sumSquare-m.sum*m.sum/m.count, 0), degrees+m.count-1
+		}
+	}
+	typical := -lowerMedian(members, func(m classMember) float64 { return -m.sum / m.count })
+	quickShare := lowerMedian(members, func(m classMember) float64 { return m.quick.badShare() })
+	for _, m := range members {
+		if m.count == 0 {
+			continue
+		}
+		m.quickTime.Store(int64(math.Exp(typical)/quickFactor*1e9) - int64(timeResolution))
+		excess, margin := m.sum/m.count-typical, 2*math.Sqrt(squares/degrees/m.count)
+		if excess-margin > math.Log(1.2) { // see setCapacities
+			m.Live.slowAt = k.now
+		}
+		// Use the reported slowness as far as our own samples allow. It is no evidence if it is
+		// within the typical time of this class, or within the noise of widely varying times.
+		reported := min(m.reportedSlowness(k.farm), 1/(m.Mu()*math.Exp(typical))) / math.Exp(max(squares/degrees-1, 0))
+		k.setSlowness(m.Member, c, min(max(reported, math.Exp(excess-margin)), math.Exp(excess+margin)))
+		if m.quick.setBaseline(quickShare); m.quick.isOutlier() {
+			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
+			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: k.skipsForShare(m.Member, fraction)}
+		}
+	}
+}
+
+// compareResults demotes the members whose results stand out, and schedules their probes.
+func (k *comparison) compareResults(c Class, members []classMember) {
+	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.statusMix() })
+	for _, m := range members {
+		m.health.setBaseline(baseline)
+		announced := m.announcesFailures(k.farm)
+		confirmed := announced && c != allPages && m.badRun.Load() > 0
+		if !confirmed && !(m.health.isOutlier() && m.health.statusMix().farAbove(baseline)) {
+			continue
+		}
+		// The beats tell all fronts when announced failures end, so each can probe less often.
+		age, skips := k.now.Sub(FromNanos(m.lastBadAt.Load())), uint32(minRequestsPerProbe)
+		if age <= probeInterval {
+			skips = math.MaxUint32
+		} else if announced && k.farm.Fronts > 1 {
+			skips *= 2
+		}
+		if age <= maxProbeInterval {
+			k.demote(m.Member, c, confirmed || m.badRun.Load() >= 3, skips)
+		}
+	}
+}
+
+// demote avoids the member for a class until it has skipped so many requests.
+func (k *comparison) demote(m *Member, c Class, down bool, skips uint32) {
+	v := m.verdict(c)
+	v.Failing, v.Down, v.errorSkips = true, down, skips
+	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= skips)
+	m.Demoted = cmp.Or(m.Live.demotedAt, k.now)
+}

@@ -1,0 +1,38 @@
+//go:build !race
+
+package proxy
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
+	if !isFullSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all")
+	}
+	const load, work = 0.85, 0.4
+	w, capacity := workload{fronts: 4, from: 10, to: 40, announce: true}, 0.0
+	for i, cpus := range slices.Repeat([]int{2, 4, 4, 8}, 6) {
+		s := serverSpec{cpus: cpus, workers: cpus, slowness: 1}
+		if i%5 == 0 {
+			s.slowness = 3
+		}
+		w.servers, capacity = append(w.servers, s), capacity+float64(cpus)/s.slowness
+	}
+	w.flows = []flow{sitePages(load*capacity/work, work)}
+	got := w.play(t, *workloadSeed)
+	t.Log(got)
+	w.announce = false
+	checkMean(t, got, w, 1.07)
+}
+
+// The CPUs of an announcing member are only a guess of its capacity, and no agent corrects it.
+func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
+	w := workloads["unequal-cpus"]
+	w.fronts, w.announce = 3, true
+	got := w.play(t, *workloadSeed)
+	t.Log(got)
+	w.announce, w.leastConn = false, true
+	checkMean(t, got, w, 1.15)
+}
