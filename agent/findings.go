@@ -181,10 +181,13 @@ func loadFindings(snap *node.Snapshot) (found []status.Finding) {
 	for _, f := range snap.Farms {
 		var demoted, overloaded []string
 		for _, m := range f.Candidates {
-			mix := m.StatusMix()
-			if !m.Demoted.IsZero() && mix.Failed+mix.Rejected > minDemotionErrorRate &&
-				snap.Taken.Sub(m.Demoted) >= demotionReportDelay {
-				demoted = append(demoted, m.Name)
+			if !m.Demoted.IsZero() && snap.Taken.Sub(m.Demoted) >= demotionReportDelay {
+				mix, requests := m.StatusMix(), m.FailingRequests()
+				if len(requests) > 0 {
+					demoted = append(demoted, m.Name+" ("+strings.Join(requests[:min(len(requests), 3)], ", ")+")")
+				} else if mix.Failed+mix.Rejected > minDemotionErrorRate {
+					demoted = append(demoted, m.Name)
+				}
 			}
 			if _, _, queued := m.Counts(); queued > 0 {
 				overloaded = append(overloaded, m.Name)

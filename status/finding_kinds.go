@@ -84,7 +84,7 @@ var findingKinds = []findingKind{
 	{
 		name: "demoted",
 		meaning: "A member gets less traffic because it returns far more errors, 4xx or redirects " +
-			"than its farm.",
+			"than its farm. The finding names the failing requests; it still gets the others.",
 		fix: "Check the application on that member.",
 	},
 	{
