@@ -24,7 +24,8 @@ func orElse() Spec {
 			"the next member must accept. Each refusal costs a round trip.\n\n" +
 			"A member refuses if it has no free connection. It also refuses if it is at " +
 			"capacity, is busier than byTraffic expected, and costs more than KAPPA (default 1) " +
-			"times the farm's average. If weights differ, members do not refuse because of load, " +
+			"times a member with a tenth more than the farm's average load. " +
+			"If weights differ, members do not refuse because of load, " +
 			"since a canary would receive those requests. Physicals never refuse.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
 		Source: sourceBackhand, Example: "orElse 2",
@@ -79,11 +80,11 @@ func makeOrElse(a *Args) Step {
 	}
 }
 
-// farmCost returns the cost of a request at the farm's average utilization, according to the beats.
-// It is 0 if that is unknown, or if a demoted member could receive the refused requests.
+// farmCost returns the cost of a request at a tenth above the farm's average utilization. It is 0
+// if that is unknown, or if a demoted member could receive the refused requests.
 func farmCost(farm *node.Farm, in []*node.Member) float64 {
 	if farm == nil || farm.Mu <= 0 || slices.ContainsFunc(in, func(m *node.Member) bool { return !m.Demoted.IsZero() }) {
 		return 0
 	}
-	return (&costCurve{defaultCostSlope, defaultCostExponent}).costAt(farm.Level * farm.Mu)
+	return (&costCurve{defaultCostSlope, defaultCostExponent}).costAt(1.1 * farm.Level * farm.Mu)
 }

@@ -17,10 +17,10 @@ func TestOrElse(t *testing.T) {
 		limit         float64
 		hops          int
 	}{
-		{"the limit is the average load", busy(9) + "www2 slots=4 mu=10 average=9\nwww3 slots=4 mu=10 average=9", nil, "orElse", 9, 2},
-		{"a slow member may have fewer", "www1 slots=4 mu=1.25 average=2\nwww2 slots=4 mu=10 average=16\nwww3 slots=4 mu=10 average=16", nil, "orElse", 8, 2},
+		{"the limit is a tenth above the average", busy(9) + "www2 slots=4 mu=10 average=9\nwww3 slots=4 mu=10 average=9", nil, "orElse", 9.9, 2},
+		{"a slow member may have fewer", "www1 slots=4 mu=1.25 average=2\nwww2 slots=4 mu=10 average=16\nwww3 slots=4 mu=10 average=16", nil, "orElse", 8.8, 2},
 		{"nobody refuses while a slot is free", busy(0) + "www2 slots=4 mu=10\nwww3 slots=4 mu=10", nil, "orElse", 3, 2},
-		{"a greater kappa allows more", busy(8), nil, "orElse 3 8", 16, 3},
+		{"a greater kappa allows more", busy(8), nil, "orElse 3 8", 17.6, 3},
 		{"an announcer that is no agent never refuses", "physical a", nil, "orElse", 0, 0},
 		{"nor does this host itself", "self " + busy(8), nil, "orElse", 0, 0},
 		{"nor one in a farm of which nothing is known", "www1 slots=4", nil, "orElse", 0, 0},
