@@ -40,6 +40,8 @@ func makeByError(a *Args) Step {
 		Note: func(req *Request, m *node.Member) string {
 			if m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Failing {
 				return "demoted for its response statuses"
+			} else if !m.Demoted.IsZero() {
+				return "demoted for other requests, or due for a trial"
 			}
 			if n := m.Live.RecentErrors(req.Now, window); n > 0 {
 				return fmt.Sprintf("%d failed", n)
@@ -60,6 +62,9 @@ func (r *Request) errorLoad(m *node.Member) float64 {
 		return 0
 	}
 	load := float64(m.Live.RecentErrors(r.Now, r.ErrorWindow))
+	if r.rankedByTraffic && !m.Demoted.IsZero() && !m.Live.Unreachable(r.Now) {
+		load = 0 // byTraffic knows which classes fail, and the others are not affected
+	}
 	if n := m.Live.Overdue(r.Now); n == 1 {
 		load++
 	} else if n > 1 {

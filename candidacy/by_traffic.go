@@ -236,9 +236,6 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	if at := m.Live.LastHeard().At; at != 0 {
 		details = "reported " + time.Duration(s.now-at).Round(time.Millisecond).String() + " ago"
 	}
-	if m.Service != nil && m.Service.Learned {
-		details += ", capacity learned"
-	}
 	if _, streams, queued := m.Counts(); streams+queued > 0 {
 		details += fmt.Sprintf(", %d streams, %d queued", streams, queued)
 	}

@@ -71,3 +71,11 @@ func TestFailingStaticServerShedsAnOverload(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsOfADemotedMemberLeaveOtherClassesAlone(t *testing.T) {
+	f := candidacytest.Cluster("broken slots=4 errors=1\ngood slots=4")
+	f.Members[0].Demoted = candidacytest.Now()
+	if got := countFirstPath(f, 10, []string{"/logo.png"}, "auto"); got["broken"] != 5 {
+		t.Errorf("static files went to %v", got)
+	}
+}

@@ -117,11 +117,8 @@ func (f *Farm) aggregateLoad(now time.Time) {
 // they are assumed to carry their usual load. A learned capacity may still be a guess, so a low one
 // counts as at least half of the median, and a high one only while the member keeps up.
 func (f *Farm) setCapacities(now time.Time) {
-	const (
-		minAssumed = 4
-		tolerance  = 1.55 // smaller differences between learned capacities are mostly noise
-		memory     = 30 * time.Second
-	)
+	const minAssumed, memory = 4, 30 * time.Second
+	const tolerance = 1.55 // smaller differences between learned capacities are mostly noise
 	known, active := false, 0.0
 	for _, m := range f.Members {
 		known = known || m.Physical == nil || m.Physical.Capacity > 0

@@ -171,8 +171,7 @@ func (m *Meter) checkLimit(dt float64) {
 	if l.queue.Len() > 0 && !l.isCollapsed() {
 		l.deficit += 0.7 * l.expectedThroughput * dt
 	}
-	l.deficit = max(l.deficit-l.completions, 0)
-	l.completions = 0
+	l.deficit, l.completions = max(l.deficit-l.completions, 0), 0
 	switch measured := l.slowdown.count >= 8; {
 	case l.deficit > max(8, l.expectedThroughput/4), l.isIneffective() && !l.isCollapsed():
 		m.suspendLimit()

@@ -145,6 +145,9 @@ func TestFailuresInThreeClassesDemoteForAllPages(t *testing.T) {
 		f.rounds(1, path, Failed, 0)
 		f.rounds(1, "/app.js", Completed, 0)
 	}
+	if got := f.Members[0].FailingRequests(); !slices.Equal(got, []string{"GET shop/api/*"}) {
+		t.Errorf("failing requests are %q, want the last one", got)
+	}
 	if !f.penalty("/cart/").Down || f.penalty("/app.js").Failing {
 		t.Errorf("pages: %+v; files: %+v", f.penalty("/cart/"), f.penalty("/app.js"))
 	}
