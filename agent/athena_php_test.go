@@ -38,8 +38,18 @@ func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
 	t.Run("the outside has no part of the interface, and who may only look does not tell", m.outside)
 	t.Run("what is off goes to another farm, what is down to a complete URL", m.forwards)
 	t.Run("the commands of the page", func(t *testing.T) {
-		m.order(m.app01, "app01", 0)
-		m.order(m.app02, "app02", 3)
+		// Pages push in the background, so a delayed push can overwrite a newer one. A server that
+		// then looks busy gets no request, and does not correct that by itself.
+		m.eventually(func() error {
+			m.order(m.app01, "app01", 0)
+			m.order(m.app02, "app02", 3)
+			for range 10 {
+				if got := m.who(); got != "app01" {
+					return fmt.Errorf("answered by %q, want app01", got)
+				}
+			}
+			return nil
+		})
 		m.page(m.balancer, "model1.md")
 	})
 }
