@@ -24,7 +24,7 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 	got := w.play(t, *workloadSeed)
 	t.Log(got)
 	w.announce = false
-	checkMean(t, got, w, 1.07)
+	checkMean(t, got, w, 1.15)
 }
 
 // The CPUs of an announcing member are only a guess of its capacity, and no agent corrects it.

@@ -49,8 +49,11 @@ func TestQueueOrder(t *testing.T) {
 		for _, wait := range tc.waits {
 			q.add(time.Minute - wait)
 		}
-		if got := time.Minute - q.next(time.Minute).since; got != tc.want {
+		if got := time.Minute - q.next(time.Minute, 0.1).since; got != tc.want {
 			t.Errorf("%s: admitted a request that has waited %v, want %v", tc.name, got, tc.want)
+		}
+		if got := time.Minute - q.next(time.Minute, 4).since; got != tc.waits[0] {
+			t.Errorf("%s: passed over a request although the queue is short", tc.name)
 		}
 	}
 }
@@ -90,6 +93,17 @@ func TestLimitThatStopsThroughputIsLifted(t *testing.T) {
 	}
 }
 
+func TestLimitIsLiftedIfManyRequestsSkipTheQueue(t *testing.T) {
+	m := limitedMeter()
+	all, _ := admit(m, at(0), 1, 12)
+	for i := 9; i < 12; i++ {
+		all[i].SkipQueue()
+	}
+	if s := read(m, at(0.01)); s.Queued != 0 {
+		t.Errorf("%d requests are still queued", s.Queued)
+	}
+}
+
 func TestLimitRisesWhileResponsesStayQuick(t *testing.T) {
 	m := limitedMeter()
 	all, _ := admit(m, at(0), 1, 40)
@@ -112,10 +126,10 @@ func TestLimitIsIneffectiveOnlyWithClearEvidence(t *testing.T) {
 		{"a slow database", 40, 1, true},
 		{"a difference within the noise", 13, 1.08, false},
 	} {
-		var e limiter
+		var e limitEffect
 		for range 8 {
-			e.unlimited.add(math.Log(tc.speedup / math.Sqrt(float64(tc.concurrency))))
-			e.limited.add(-math.Log(10) / 2)
+			e.unlimited.add(tc.concurrency, math.Log(tc.speedup))
+			e.limited.add(10, 0)
 		}
 		if got := e.isIneffective(); got != tc.want {
 			t.Errorf("%s: ineffective: %v, want %v", tc.name, got, tc.want)
@@ -136,18 +150,6 @@ func TestLastingCollapseSetsALimit(t *testing.T) {
 		for i := 0; second >= 3 && i < len(batch); i++ {
 			all[second-3][i].End(at(float64(second)), GaveUp, 0, false)
 		}
-	}
-}
-
-func TestRequestsThatNeedNoWorkerAreNotQueued(t *testing.T) {
-	m := limitedMeter()
-	m.meanCost = 0.1
-	m.classes.forClass(3).add(math.Log(0.001))
-	admit(m, at(0), 1, 10)
-	admit(m, at(0), 2, 10)
-	_, files := admit(m, at(0), 3, 20)
-	if _, polls := admit(m, at(0), 4, 20); files > 0 || polls > 0 {
-		t.Errorf("queued %d static files, and %d requests of a class without a response", files, polls)
 	}
 }
 

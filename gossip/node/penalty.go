@@ -243,7 +243,7 @@ func (k *comparison) compareResults(c Class, members []classMember) {
 		} else if announced && k.farm.Fronts > 1 {
 			skips *= 2
 		}
-		if age <= maxProbeInterval {
+		if age <= maxProbeInterval || announced && age <= maxProbeInterval*time.Duration(k.farm.Fronts) {
 			k.demote(m.Member, c, confirmed || m.badRun.Load() >= 3, skips)
 		}
 	}
