@@ -1,0 +1,44 @@
+package proxy
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+)
+
+// Agents of different versions compare their digests, so these values must never change.
+func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
+	office, perSecond := append(networks("10.0.0.0/8"), networks("2001:db8::/32")...), Rate{Requests: 10, Per: time.Second}
+	admin := func(r Rules) []Route { return []Route{{Path: "/admin", Rules: r}} }
+	for _, tc := range []struct {
+		name   string
+		routes []Route
+		want   uint16
+	}{
+		{"no access rule", admin(Rules{MaxBody: 1}), 0},
+		{"only an opening", admin(Rules{Inherit: InheritNothing}), 0},
+		{"deny", admin(Rules{Deny: office}), 64765},
+		{"allow", admin(Rules{Allow: office}), 61513},
+		{"empty allow", admin(Rules{Allow: []netip.Prefix{}}), 44624},
+		{"client_cert", admin(Rules{ClientCert: true}), 1094},
+		{"rate", admin(Rules{Rate: perSecond}), 50309},
+		{"users", admin(Rules{Users: "/etc/users"}), 27121},
+		{"answer", []Route{{Files: []string{".git", ".env"}, Answer: 404}}, 58829},
+		{"all together", []Route{
+			{Host: []string{"b.test", "*.a.test"}, Listen: []uint16{80}, Path: "/a", When: `method == "POST"`, Rules: Rules{
+				Deny: office[:1], Allow: office, ClientCert: true, Rate: perSecond, Users: "/etc/users",
+			}},
+			{Path: "/a/public", Rules: Rules{Inherit: InheritNothing}},
+			{PathRegex: `^/b/\d+`, Answer: 403},
+		}, 35981},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				site := l.ruledSite(append(tc.routes, Route{Farm: "web"})...)
+				if got := site.AccessDigests()["web"]; got != tc.want {
+					t.Errorf("got %d, want %d", got, tc.want)
+				}
+			})
+		})
+	}
+}
