@@ -243,19 +243,23 @@ func (x *exchange) dispatch() error {
 		x.query = x.query[1:]
 	}
 	x.path = urlpath.Parse(headers.UnsafeString(x.req.Path))
-	var err error
-	x.isLocal, err = x.site.matchStatusPath(&x.path)
-	if err != nil {
-		return err
-	}
-	if x.isLocal {
-		return x.checkStatusAccess()
+	// A hop is for the origin, whatever its path. Otherwise a route of the front could lead its
+	// clients to the status page, with the front's address.
+	isHop := x.req.Has(h1.BackhandHop)
+	if !isHop {
+		var err error
+		if x.isLocal, err = x.site.matchStatusPath(&x.path); err != nil {
+			return err
+		}
+		if x.isLocal {
+			return x.checkStatusAccess()
+		}
 	}
 	if headers.HasLoop(&x.req.Section, x.h.pseudonym) {
 		return failure.New(failure.Loop, nil)
 	}
 	headers.FilterTrailerNames(&x.req.Section)
-	if x.req.Has(h1.BackhandHop) {
+	if isHop {
 		return x.admitHop()
 	}
 	x.identifyClient()

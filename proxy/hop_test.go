@@ -318,3 +318,20 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 		})
 	}
 }
+
+func TestHopNeverReachesTheStatusPage(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.withHop(l.ruledSite(Route{Path: "/app", Farm: "web", To: "/", Rules: Rules{
+			RequestFields: []Field{{Name: "X-Forwarded-For"}, {Name: "Forwarded"}},
+		}}), named("origin"))
+		for _, path := range []string{"/app/backhand", "/app/backhand/", "/app/%62ackhand/metrics"} {
+			if r := l.get(path); r.body != "origin" {
+				t.Errorf("%s: got %d %q, want the origin's response", path, r.StatusCode, r.body)
+			}
+		}
+		forged := "Backhand-Hop: v1 " + strings.Repeat("1", 32) + " web 10.0.0.9 https"
+		if r := l.get("/backhand/", forged); r.StatusCode != http.StatusMisdirectedRequest {
+			t.Errorf("an untrusted hop got %d %q, want 421", r.StatusCode, r.body)
+		}
+	})
+}
