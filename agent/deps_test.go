@@ -38,6 +38,7 @@ var arrows = map[string]string{
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
+		"proxy/internal/filter " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/rewrite proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
@@ -59,6 +60,8 @@ var arrows = map[string]string{
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers",
 	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
+
+	"proxy/internal/filter": "",
 
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/netset":   "",

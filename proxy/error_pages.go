@@ -5,6 +5,8 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 )
 
@@ -45,7 +47,7 @@ func (r *ResponseRules) pageKey(keys [2]string) (key string, found bool) {
 // errorPageFor returns the page for a response with the status, or nil. gRPC clients get none,
 // because they would show its text as the error message.
 func (x *exchange) errorPageFor(status int) *errorpage.Page {
-	if status < 400 || !x.mayHaveResponseRules() || x.isGRPC() {
+	if status < 400 || !x.mayHaveResponseRules() || x.isGRPC() || x.reason == failure.HTTP1Required {
 		return nil
 	}
 	if p, _, _ := x.findErrorPage(status); p != nil {
@@ -73,24 +75,15 @@ func (x *exchange) replacementPage() *errorpage.Page {
 
 // relayWithPage sends the member's status and headers with the page as the body.
 func (x *exchange) relayWithPage(page *errorpage.Page) {
-	x.status = x.res.Status
-	x.h.date.AddIfMissing(x.res, x.at.respondedAt)
-	x.rewriteResponseURLs()
-	x.addSessionCookie()
-	via := x.responseVia()
-	res := getResponse() // x.res points into the buffer that the body will overwrite
-	res.Status, res.Minor = x.status, 1
-	for _, f := range x.res.Fields {
+	x.status, x.res.Reason = x.res.Status, nil
+	for i := range x.res.Fields { // they point into the buffer that the body will overwrite
+		f := &x.res.Fields[i]
 		f.Name, f.Value = bytes.Clone(f.Name), bytes.Clone(f.Value)
-		res.Fields = append(res.Fields, f)
 	}
 	x.at.discardBody()
 	x.updateNow()
 	x.at.end(x.resultOfStatus())
-	putResponse(x.res)
-	x.res = res
-	page.SetHeaders(res)
-	x.writeWholeResponse(via, page.Body)
+	x.writeWholeResponse(filter.FromPage, page, page.Body)
 	x.updateNow()
 }
 

@@ -10,7 +10,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
@@ -29,30 +31,24 @@ func (x *exchange) writeLocalResponse(err error) {
 	res := x.res
 	res.Reset()
 	res.Status, res.Minor, res.Framing, res.Length = status, 1, h1.FramingLength, int64(len(text))
-	x.h.date.AddIfMissing(res, x.h.cfg.Now())
 	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
-	body := []byte(text)
-	if page := x.errorPageFor(status); page != nil && x.reason != failure.HTTP1Required {
-		page.SetHeaders(res)
+	body, page := []byte(text), x.errorPageFor(status)
+	if page != nil {
 		body = page.Body
 	} else if text != "" {
 		headers.Add(res, "Content-Type", "text/plain; charset=utf-8")
 		headers.Add(res, "X-Content-Type-Options", "nosniff")
 		headers.Add(res, "Cache-Control", "no-store")
 	}
-	x.prepareHopHeaders(x.refusalValue())
 	x.status = status
-	if x.reason == failure.RouteRedirect {
-		x.watchForRedirectLoop()
-	}
-	x.writeWholeResponse(nil, body) // without Via; see replacementPage
+	x.writeWholeResponse(filter.FromAgent, page, body)
 }
 
-// writeWholeResponse sends x.res with a body from memory.
-func (x *exchange) writeWholeResponse(via, body []byte) {
-	writeErr := x.writeResponseHeader(via)
+// writeWholeResponse sends x.res with a body from memory, which is the page's unless that is nil.
+func (x *exchange) writeWholeResponse(source filter.Source, page *errorpage.Page, body []byte) {
+	_, writeErr := x.sendHeader(source, page)
 	for part := range slices.Chunk(body, bulkReadSize) { // the write timeout applies to each part
 		if writeErr == nil && x.req.MethodID != h1.MethodHead {
 			writeErr = x.writeToClient(part)

@@ -13,6 +13,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
@@ -44,7 +45,6 @@ func (x *exchange) relay() {
 	}
 	x.timeouts.startPhase(at.respondedAt, x.site.ResponseIdle)
 	x.body.startDuplex(at.respondedAt)
-	x.h.date.AddIfMissing(x.res, at.respondedAt)
 	x.timeouts.nextCheck = at.start.Add(hedging.FirstCheckDelay)
 	at.startResponseBody()
 	x.status = x.res.Status
@@ -58,17 +58,7 @@ func (x *exchange) relay() {
 	}
 	x.applyForwardStatus()
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
-	x.rewriteResponseURLs()
-	x.watchForRedirectLoop()
-	x.prepareHopHeaders("")
-	x.addSessionCookie()
-	var enc *compression.Writer
-	var err error
-	if x.compresses() {
-		enc, err = x.writeCompressibleHeader(x.responseVia())
-	} else {
-		err = x.writeResponseHeader(x.responseVia())
-	}
+	enc, err := x.sendHeader(filter.FromMember, nil)
 	if err == nil && buffered {
 		x.relayBuffered(enc)
 		return
@@ -150,17 +140,6 @@ func (x *exchange) abortResponse(err error) {
 	}
 	x.body.stopPump()
 	x.at.closeConn()
-}
-
-// responseVia returns the value to add to the response's Via header.
-func (x *exchange) responseVia() []byte {
-	switch {
-	case x.at.dest.H2C:
-		return x.h.via20
-	case x.res.Minor == 0:
-		return x.h.via10
-	}
-	return x.h.via11
 }
 
 // Long bodies are read bulkReadSize bytes at a time, or spliced from spliceThreshold bytes up.

@@ -9,6 +9,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 )
@@ -34,9 +35,7 @@ func (x *exchange) switchProtocols() {
 	x.status = 101
 	client := x.downstream.upgrade()
 	at.conn.WatchHost() // or a dead host would hold the tunnel open for 15 minutes
-	x.rewriteResponseURLs()
-	x.prepareHopHeaders("")
-	err := x.writeResponseHeader(x.responseVia())
+	_, err := x.sendHeader(filter.FromTunnel, nil)
 	if err == nil {
 		err = x.downstream.finish(nil)
 	}

@@ -1,0 +1,78 @@
+package proxy
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"backhand/candidacy"
+	"backhand/proxy/internal/hop"
+)
+
+// respondWithStatus responds with the status in the query, and with headers that a proxy changes.
+func respondWithStatus(w http.ResponseWriter, r *http.Request) {
+	c, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		panic(err)
+	}
+	defer c.Close()
+	framing := "Connection: close, X-Private\r\nContent-Length: 0"
+	if r.FormValue("status") == "101" {
+		framing = "Connection: Upgrade, X-Private\r\nUpgrade: websocket"
+	}
+	fmt.Fprintf(c, "HTTP/1.1 %s X\r\n%s\r\nX-Private: 1\r\nLocation: /app/next\r\n"+
+		"Set-Cookie: app=1\r\n\r\n", r.FormValue("status"), framing)
+}
+
+func TestResponseHeadersOfEachSource(t *testing.T) {
+	site := func(l *lab) *Site {
+		l.reg = candidacy.Builtin()
+		pages := pagesOf(l.t, "site", "5xx")
+		pages.InterceptErrors = new(true)
+		return &Site{
+			Responses: pages, Listeners: []Listener{{ResponseFields: []Field{{Name: "X-Listener", Value: "1"}}}},
+			Routes: l.routes(
+				Route{Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"), Rules: Rules{
+					ResponseFields: []Field{{Name: "X-Route", Value: "{method}"}},
+				}},
+				Route{Path: "/public/closed", Rules: Rules{Allow: []netip.Prefix{}}},
+			),
+		}
+	}
+	upgrade := []string{"Connection: Upgrade", "Upgrade: websocket"}
+	throughAgents(t, site, respondWithStatus, func(t *testing.T, l *lab) {
+		for _, tc := range []struct {
+			source, request, body string
+			status                int
+			hasDate, isRelayed    bool
+		}{
+			{"member", request("GET", "/public?status=200"), "", 200, true, true},
+			{"tunnel", request("GET", "/public?status=101", upgrade...), "", 101, false, true},
+			{"error page", request("GET", "/public?status=500"), "site 5xx", 500, true, true},
+			{"agent", request("GET", "/public/closed"), "Access from this address is not allowed.\n", 403, true, false},
+		} {
+			r := l.send(tc.request)
+			if r.StatusCode != tc.status || r.body != tc.body {
+				t.Errorf("%s: got %d %q, want %d %q", tc.source, r.StatusCode, r.body, tc.status, tc.body)
+			}
+			h := r.Header
+			for _, check := range []struct {
+				name      string
+				got, want bool
+			}{
+				{"Date", len(h["Date"]) == 1, tc.hasDate},
+				{"Via", h.Get("Via") != "", tc.isRelayed},
+				{"mapped Location", h.Get("Location") == "/public/next", tc.isRelayed},
+				{"session cookie", strings.Contains(fmt.Sprint(h["Set-Cookie"]), "BACKHAND="), tc.isRelayed},
+				{"hop headers", h.Get("X-Private")+h.Get(hop.HeaderLoad) != "", false},
+				{"header rules", h.Get("X-Listener") == "1" && h.Get("X-Route") == "GET", true},
+			} {
+				if check.got != check.want {
+					t.Errorf("%s: %s: got %v, want %v in %v", tc.source, check.name, check.got, check.want, h)
+				}
+			}
+		}
+	})
+}
