@@ -38,7 +38,7 @@ var arrows = map[string]string{
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
-		"proxy/internal/filter " +
+		"proxy/internal/filter proxy/internal/filter/* " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/rewrite proxy/internal/spool proxy/internal/template proxy/internal/when",
 	"proxy/h1": "",
 
@@ -61,7 +61,8 @@ var arrows = map[string]string{
 	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 
-	"proxy/internal/filter": "",
+	"proxy/internal/filter":   filterImports,
+	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
 
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/netset":   "",
@@ -107,6 +108,20 @@ var arrows = map[string]string{
 	"cmd/backhand/internal/setup":    "gossip/doctor",
 
 	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
+}
+
+// filterImports are the packages that route rules may use. The list omits proxy and the packages
+// with connections (socket, pool, h2 and h2c), so a rule cannot reach an exchange or an attempt.
+const filterImports = "proxy/h1 proxy/internal/compression proxy/internal/errorpage proxy/internal/failure " +
+	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/netset proxy/internal/rate " +
+	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when"
+
+// tableName returns the name of a package in the tables, where all filters share one.
+func tableName(pkg string) string {
+	if strings.HasPrefix(pkg, "proxy/internal/filter/") {
+		return "proxy/internal/filter/*"
+	}
+	return pkg
 }
 
 // testArrows is the same for the packages that only tests may import.
@@ -166,7 +181,7 @@ func TestAllowedImports(t *testing.T) {
 
 // wrongArrows says what is wrong with the imports of ours.
 func wrongArrows(p listed) (complaints []string) {
-	row, isProgram := arrows[p.short()]
+	row, isProgram := arrows[tableName(p.short())]
 	testRow, isTest := testArrows[p.short()]
 	if !isProgram && !isTest {
 		return []string{fmt.Sprintf("package %s is not in the table of arrows: say there what it may import", p.short())}
@@ -179,7 +194,7 @@ func wrongArrows(p listed) (complaints []string) {
 		case !ours:
 		case onlyForTests && !isTest:
 			complaints = append(complaints, fmt.Sprintf("%s imports %s, which is for tests only", p.short(), to))
-		case !slices.Contains(allowed, to):
+		case !slices.Contains(allowed, tableName(to)):
 			complaints = append(complaints, fmt.Sprintf("%s imports %s; it may import %v", p.short(), to, allowed))
 		}
 	}
@@ -303,6 +318,8 @@ func TestImportRulesRejectViolations(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"gossip does not know proxy", "gossip", "backhand/proxy", "gossip imports proxy"},
 		{"proxy does not know gossip", "proxy", "backhand/gossip", "proxy imports gossip"},
+		{"a filter imports the proxy", "proxy/internal/filter/new", "backhand/proxy", "imports proxy;"},
+		{"a filter imports connections", "proxy/internal/filter/new", "backhand/proxy/internal/pool", "imports proxy/internal/pool"},
 		{"a package without a place", "gossip/new", "fmt", "not in the table"},
 		{"a helper of tests in the program", "agent", "backhand/gossip/gossiptest", "for tests only"},
 		{"metrics outside status", "proxy", "github.com/prometheus/client_golang/prometheus", "only status"},

@@ -50,7 +50,7 @@ const (
 func (s *Site) Bypasses() (all []Bypass) {
 	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
-		kinds := slices.DeleteFunc(slices.Clone(ruleKinds), func(k ruleKind) bool {
+		kinds := slices.DeleteFunc(slices.Clone(auditKinds), func(k auditKind) bool {
 			// Other rules are irrelevant.
 			return !k.isSet(p) || deniesAccess(p) && k.setting != "answer"
 		})
@@ -69,8 +69,8 @@ func (s *Site) Bypasses() (all []Bypass) {
 	return all
 }
 
-// ruleKind is a kind of rule that a route can have.
-type ruleKind struct {
+// auditKind is a kind of rule that a route can have.
+type auditKind struct {
 	setting     string // "" for all settings that are not access rules
 	isSet       func(*route) bool
 	preserves   func(r, p *route) bool // r has or deliberately replaces the rule of p
@@ -78,7 +78,7 @@ type ruleKind struct {
 	inheritable bool
 }
 
-var ruleKinds = []ruleKind{
+var auditKinds = []auditKind{
 	{"deny", hasDeny, func(r, p *route) bool { return r.denied.Equal(p.denied) }, false, true},
 	{"allow", hasAllow, func(r, p *route) bool {
 		return hasAllow(r) && (withinPaths(r, p) || r.allowed.Equal(p.allowed))
@@ -113,7 +113,7 @@ func replacesRoute(r, p *route) bool {
 }
 
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
-func (k ruleKind) stillApplies(r, p *route) bool {
+func (k auditKind) stillApplies(r, p *route) bool {
 	return r == p || r.Inherit == InheritNothing || k.preserves(r, p)
 }
 
@@ -129,7 +129,7 @@ type accessAudit struct {
 // bypassQuery asks whether requests that meet a condition reach servedBy without a rule of
 // protected.
 type bypassQuery struct {
-	kind                ruleKind
+	kind                auditKind
 	protected, servedBy *route // servedBy is nil for the local origin
 	listener            Listener
 	host                string // a host name, a wildcard or "" for any host
@@ -138,7 +138,7 @@ type bypassQuery struct {
 }
 
 // checkShadowing looks for requests of p that match o first and so lose a rule.
-func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
+func (a *accessAudit) checkShadowing(p, o *route, kinds []auditKind) {
 	for _, k := range kinds {
 		replaces := k.replaceable && k.isSet(o) && compareNarrowness(o, p) > 0
 		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable && o.Inherit == InheritAccess {
@@ -161,7 +161,7 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []ruleKind) {
 
 // checkOtherHostsAndPorts looks for requests that differ from those of p only in host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
-func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []ruleKind) {
+func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
@@ -243,7 +243,7 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 }
 
 // settingsOf returns the names of the settings of a kind that a route has.
-func settingsOf(k ruleKind, r *route) (names []string) {
+func settingsOf(k auditKind, r *route) (names []string) {
 	var responses ResponseRules
 	if r.Responses != nil {
 		responses = *r.Responses

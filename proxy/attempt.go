@@ -91,6 +91,14 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 	return at
 }
 
+// memberName returns the name of the attempt's member, or "".
+func (at *attempt) memberName() string {
+	if at.member == nil {
+		return ""
+	}
+	return at.member.Name
+}
+
 func (at *attempt) reset() {
 	at.attemptState = attemptState{}
 	at.body.reset()

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/spool"
@@ -121,12 +121,12 @@ func (x *exchange) shouldBufferResponse() bool {
 
 // relayBuffered reads the response body at the member's speed while another goroutine sends it at
 // the client's speed. The attempt ends as soon as the member has sent everything.
-func (x *exchange) relayBuffered(enc *compression.Writer) {
+func (x *exchange) relayBuffered(out filter.Body) {
 	x.downstream.observeWrites(nil) // the member does not wait for the client
 	x.timeouts.wakeable = true
 	pipe, sent := x.h.spool.NewPipe(x.site.spoolConfig()), make(chan error, 1)
 	defer pipe.CloseWrite() // after a panic
-	go func() { sent <- x.sendFromPipe(pipe, enc) }()
+	go func() { sent <- x.sendFromPipe(pipe, out) }()
 
 	readErr := x.readIntoPipe(pipe)
 	pipe.CloseWrite()
@@ -139,7 +139,7 @@ func (x *exchange) relayBuffered(enc *compression.Writer) {
 
 	err := cmp.Or(<-sent, readErr)
 	if err == nil {
-		err = x.finishBody(enc, trailers)
+		err = out.Finish(trailers)
 	}
 	if x.updateNow(); err != nil {
 		x.abortResponse(failure.WrapClientError(err))
@@ -171,7 +171,7 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 }
 
 // sendFromPipe runs in its own goroutine, and is the only writer to the client until it returns.
-func (x *exchange) sendFromPipe(pipe *spool.Pipe, enc *compression.Writer) (err error) {
+func (x *exchange) sendFromPipe(pipe *spool.Pipe, out filter.Body) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = failure.Newf(failure.BufferFailed, "panic: %v", r)
@@ -184,7 +184,7 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe, enc *compression.Writer) (err 
 		}
 	}()
 	for {
-		if err := x.flushBody(enc); err != nil {
+		if err := out.Flush(); err != nil {
 			return err
 		}
 		block, err := pipe.Next()
@@ -193,7 +193,7 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe, enc *compression.Writer) (err 
 		} else if err != nil {
 			return failure.New(failure.BufferFailed, err)
 		}
-		err = x.writeBody(enc, block.Data())
+		err = out.Write(block.Data())
 		if block.Release(); err != nil {
 			return err
 		}

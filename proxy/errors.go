@@ -25,6 +25,9 @@ func (x *exchange) writeLocalResponse(err error) {
 	if text != "" {
 		text += "\n"
 	}
+	if x.rules == nil && x.hop == nil {
+		x.selectRules() // the listener's and the site's rules apply even without a route
+	}
 	if x.res == nil {
 		x.res = getResponse()
 	}
@@ -48,14 +51,14 @@ func (x *exchange) writeLocalResponse(err error) {
 
 // writeWholeResponse sends x.res with a body from memory, which is the page's unless that is nil.
 func (x *exchange) writeWholeResponse(source filter.Source, page *errorpage.Page, body []byte) {
-	_, writeErr := x.sendHeader(source, page)
+	out, writeErr := x.sendHeader(source, page)
 	for part := range slices.Chunk(body, bulkReadSize) { // the write timeout applies to each part
 		if writeErr == nil && x.req.MethodID != h1.MethodHead {
-			writeErr = x.writeToClient(part)
+			writeErr = out.Write(part)
 		}
 	}
 	if writeErr == nil {
-		writeErr = x.downstream.finish(nil)
+		writeErr = out.Finish(nil)
 	}
 	if writeErr = failure.WrapClientError(writeErr); writeErr != nil && x.outcome.Err == nil {
 		x.reason, x.outcome.Err = failure.ReasonOf(writeErr), writeErr

@@ -10,6 +10,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
@@ -41,6 +42,9 @@ type exchange struct {
 	idBuf        [32]byte          // see requestID
 	conditionReq *conditionRequest // nil until a route needs it
 
+	rulesBuf    filter.Request // backs rules; selectRules resets it
+	numOwnRules int            // its further access rules are those of the rewritten path
+
 	spareClass requestClass // see class
 
 	parsedHop hop.Info // backs hop; not reset, because it is written before it is read
@@ -50,9 +54,9 @@ type exchange struct {
 // requestState is the part of an exchange that is zeroed between requests. A hedge runs on a
 // shallow copy, so an attempt must not change anything that it points to.
 type requestState struct {
-	h          *Handler
-	site       *site
-	downstream downstream
+	h    *Handler
+	site *site
+	clientBody
 
 	now time.Time // cached by updateNow, because reading the clock is not free
 
@@ -68,10 +72,10 @@ type requestState struct {
 	reason           failure.Reason
 	cachedClassKey   uint64          // see classKey; 0: not computed yet
 	status           int             // sent to the client; 0: none yet
-	bytesSent        int64           // of the response body
 	res              *h1.Response    // the response headers; nil until some arrive
 	hop              *hop.Info       // nil unless the request came over a trusted hop
 	route            *route          // the route that supplies the farm; may be nil
+	rules            *filter.Request // nil without rules, and over a hop
 	listener         *listener       // nil unless the listener affects requests
 	routingCookies   *routingCookies // may be nil
 	hedge            *hedge          // runs beside the current attempt; may be nil
@@ -399,6 +403,20 @@ type downstream interface {
 	// beginLocal precedes a local handler, for which Shutdown does not wait.
 	beginLocal() (*Server, *trackedConn)
 }
+
+// clientBody is the filter.Body that writes to the client.
+type clientBody struct {
+	downstream downstream
+	bytesSent  int64
+}
+
+func (c *clientBody) Write(p []byte) error {
+	c.bytesSent += int64(len(p))
+	return c.downstream.write(p)
+}
+
+func (c *clientBody) Flush() error                     { return c.downstream.flush() }
+func (c *clientBody) Finish(trailers []h1.Field) error { return c.downstream.finish(trailers) }
 
 // Optional interfaces of a downstream. The exchange never tests for a concrete type.
 type (

@@ -13,7 +13,9 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 )
 
@@ -101,6 +103,9 @@ func (h *Handler) Explain(q Question) Explanation {
 	if err == nil {
 		err = x.admit()
 		e.Path = x.path.Normalized
+	}
+	if x.rules == nil {
+		x.selectRules()
 	}
 	if rt := x.route; rt != nil {
 		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)+string(x.rewrittenQuery)
@@ -384,7 +389,7 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	}
 	if forwarded {
 		all = append(all,
-			Met{"max_body", sizeText(x.maxBody()), from(x.routes.narrowest(hasMaxBody))},
+			Met{"max_body", filter.SizeText(x.maxBody()), from(x.routes.narrowest(hasMaxBody))},
 			Met{"response_head", x.responseHeaderTimeout().String(), from(x.routes.narrowest(hasResponseHead))})
 		if r := x.routes.narrowest(hasBuffer); r != nil {
 			all = append(all, Met{"buffer", string(r.Buffer), from(r)})
@@ -399,7 +404,41 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	for _, r := range slices.Backward(x.routes) {
 		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
-	return append(all, x.explainResponseRules()...)
+	all = append(all, x.explainResponseRules()...)
+	all = append(all, x.explainFilters(false, forwarded)...)
+	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
+		at := len(all)
+		if i := slices.IndexFunc(all, func(m Met) bool { return m.Key == "compress" }); i >= 0 {
+			at = i // the page from a fallback URL is compressed too
+		}
+		all = slices.Insert(all, at, Met{"forward_status", strconv.Itoa(status), "farm " + x.outcome.Farm})
+	}
+	return all
+}
+
+// explainFilters lists either the request's access rules or its other rules.
+func (x *exchange) explainFilters(access, forwarded bool) (all []Met) {
+	terminal := x.routes.terminal()
+	e := filter.Explanation{Request: x.rules, Forwarded: forwarded, ToMember: terminal == nil || terminal.Farm != ""}
+	for i, rule := range x.rules.Rules {
+		if e.Rule = rule; i >= x.numOwnRules {
+			e.Rule = &filter.Rule{Setting: rule.Setting, From: rule.From + ", for the rewritten path", Access: true}
+		}
+		if rule.Access == access {
+			rule.Explain(&e)
+		}
+	}
+	for _, line := range e.Lines {
+		all = append(all, Met(line))
+	}
+	return all
+}
+
+// defaultRules returns the values that apply without a rule, so that Explain lists them too.
+func (s *site) defaultRules() matchedRoutes {
+	return outerRules("proxy", Route{Rules: Rules{
+		Responses: &ResponseRules{CompressTypes: compression.DefaultTypes, CompressMinSize: compression.DefaultMinSize},
+	}})
 }
 
 // explainAccess lists the rules that checkAccessRules applies.
@@ -452,17 +491,6 @@ func networksText(list []netip.Prefix) string {
 		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
 	}
 	return text
-}
-
-func sizeText(n int64) string {
-	if n <= 0 {
-		return "no limit"
-	}
-	units := []string{" bytes", "KiB", "MiB", "GiB"}
-	for n%1024 == 0 && len(units) > 1 {
-		n, units = n/1024, units[1:]
-	}
-	return strconv.FormatInt(n, 10) + units[0]
 }
 
 // Trace follows one member through a decision.

@@ -150,14 +150,6 @@ func (x *exchange) responseRules(yield func(*headerRule) bool) {
 	}
 }
 
-// writeResponseHeader applies the header rules and starts a member's or a local response.
-func (x *exchange) writeResponseHeader(via []byte) error {
-	if x.hasRules || x.listener != nil && !x.isLocal {
-		via = x.applyResponseRules(via)
-	}
-	return x.downstream.writeHeader(x.res, via)
-}
-
 // applyResponseRules edits the response headers and returns the Via value still to be added.
 func (x *exchange) applyResponseRules(via []byte) []byte {
 	res := x.res

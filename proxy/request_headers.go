@@ -34,9 +34,6 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 		case f.ID == h1.Via && !x.sendsVia(at):
 			b = headers.AppendViaWithoutAgents(b, f)
 			continue
-		case (f.ID == h1.IfMatch || f.ID == h1.IfNoneMatch) && x.compresses():
-			b = x.appendETagCondition(b, f)
-			continue
 		case f.ID == h1.XForwardedOther:
 			hasPort = hasPort || headers.SameName(f.Name, "x-forwarded-port")
 		}
@@ -53,6 +50,9 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	}
 	if x.hasRules {
 		b = x.applyRequestRules(b, headerStart)
+	}
+	if x.rules != nil {
+		b = x.rules.EditRequest(at.memberName(), b, headerStart)
 	}
 	if x.forwardStatus() != 0 {
 		return h1.AppendEnd(x.appendLoopHeaders(removeConditions(b, headerStart), at))

@@ -11,7 +11,6 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
@@ -58,16 +57,16 @@ func (x *exchange) relay() {
 	}
 	x.applyForwardStatus()
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
-	enc, err := x.sendHeader(filter.FromMember, nil)
+	out, err := x.sendHeader(filter.FromMember, nil)
 	if err == nil && buffered {
-		x.relayBuffered(enc)
+		x.relayBuffered(out)
 		return
 	}
 	if err == nil {
-		err = x.relayBody(enc)
+		err = x.relayBody(out)
 	}
 	if err == nil {
-		err = x.finishBody(enc, x.responseTrailers())
+		err = out.Finish(x.responseTrailers())
 	}
 	if err = x.endAttempt(err); err != nil {
 		x.abortResponse(err)
@@ -148,10 +147,10 @@ const (
 	spliceThreshold = 32 << 10
 )
 
-// relayBody copies the response body to the client, through enc if that is not nil. The error is a
-// *failure.Error.
-func (x *exchange) relayBody(enc *compression.Writer) error {
+// relayBody copies the response body to out. The error is a *failure.Error.
+func (x *exchange) relayBody(out filter.Body) error {
 	at := &x.at
+	_, direct := out.(*clientBody) // no filter wraps the body
 	for bulkMode := false; ; {
 		m := at.conn
 		p, err := at.body.next(&m.Stream, bulkReadSize)
@@ -159,7 +158,7 @@ func (x *exchange) relayBody(enc *compression.Writer) error {
 		case err != nil:
 			return failure.New(failure.IncompleteResponse, err)
 		case len(p) > 0:
-			if err := x.writeBody(enc, p); err != nil {
+			if err := out.Write(p); err != nil {
 				return err
 			}
 			if !m.Buffered() || len(m.Data()) > 0 {
@@ -173,13 +172,13 @@ func (x *exchange) relayBody(enc *compression.Writer) error {
 		}
 		// While more data is ready, coalesce it. Larger blocks compress better, and larger HTTP/2
 		// frames save TLS records and system calls.
-		if coalesce := (enc != nil || bulkMode && x.isHTTP2) && x.memberHasMoreData(); !coalesce {
-			if err := x.flushBody(enc); err != nil {
+		if coalesce := (!direct || bulkMode && x.isHTTP2) && x.memberHasMoreData(); !coalesce {
+			if err := out.Flush(); err != nil {
 				return err
 			}
 		}
-		if out := x.spliceTarget(); out != nil && enc == nil {
-			paused, err := x.splice(out)
+		if client := x.spliceTarget(); client != nil && direct {
+			paused, err := x.splice(client)
 			if err != nil {
 				return err
 			}
@@ -312,4 +311,10 @@ func (x *exchange) classifySpliceError(err error) error {
 		return failure.New(failure.ClientGone, err)
 	}
 	return failure.New(failure.IncompleteResponse, err)
+}
+
+// memberHasMoreData reports whether the next read from the member is known not to block.
+func (x *exchange) memberHasMoreData() bool {
+	m := x.at.conn
+	return m.TCP() != nil && m.Peek() == socket.PeekData
 }

@@ -1,15 +1,15 @@
 package proxy
 
 import (
-	"backhand/proxy/internal/compression"
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 )
 
 // sendHeader completes the headers in x.res and starts the response. Every response passes through
-// it, except for those of local handlers. page replaces the body, and may be nil.
-func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (*compression.Writer, error) {
+// it, except for those of local handlers. page replaces the body, and may be nil. sendHeader
+// returns the writer for the body.
+func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filter.Body, error) {
 	var via []byte // stays empty in the agent's own responses, so that a front can recognize them
 	refusal := ""
 	if source == filter.FromAgent {
@@ -32,10 +32,18 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (*comp
 	if page != nil {
 		page.SetHeaders(x.res)
 	}
-	if source == filter.FromMember && x.compresses() {
-		return x.writeCompressibleHeader(via)
+	if x.hasRules || x.listener != nil && !x.isLocal {
+		via = x.applyResponseRules(via)
 	}
-	return nil, x.writeResponseHeader(via)
+	body, framing, length := filter.Body(&x.clientBody), x.res.Framing, x.res.Length
+	if x.rules != nil {
+		via, body = x.rules.EditResponse(filter.Response{
+			Head: x.res, Source: source, Member: x.at.memberName(), Via: via, Body: body,
+		})
+	}
+	err := x.downstream.writeHeader(x.res, via)
+	x.res.Framing, x.res.Length = framing, length // they decide whether the connection is reused
+	return body, err
 }
 
 // responseVia returns the value to add to the response's Via header.

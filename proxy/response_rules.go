@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // ResponseRules select error pages and compression for a site or a route. The agent that accepts
@@ -48,9 +47,6 @@ func (x *exchange) findResponseRules(has func(*ResponseRules) bool) (rules *Resp
 var noResponseRules ResponseRules // read-only
 
 func hasInterceptErrors(r *ResponseRules) bool { return r.InterceptErrors != nil }
-func hasCompress(r *ResponseRules) bool        { return r.Compress != nil }
-func hasCompressTypes(r *ResponseRules) bool   { return r.CompressTypes != nil }
-func hasCompressMinSize(r *ResponseRules) bool { return r.CompressMinSize != 0 }
 
 // explainResponseRules lists the error pages and compression settings in effect.
 func (x *exchange) explainResponseRules() (all []Met) {
@@ -77,20 +73,6 @@ func (x *exchange) explainResponseRules() (all []Met) {
 	}
 	if rules, from := x.findResponseRules(hasInterceptErrors); rules.InterceptErrors != nil {
 		add("intercept_errors", fmt.Sprint(*rules.InterceptErrors), from)
-	}
-	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
-		all = append(all, Met{"forward_status", strconv.Itoa(status), "farm " + x.outcome.Farm})
-	}
-	switch rules, from := x.findResponseRules(hasCompress); {
-	case len(rules.Compress) > 0:
-		s := x.compressionSettings()
-		add("compress", strings.Join(s.Codings, " "), from)
-		_, from = x.findResponseRules(hasCompressTypes)
-		add("compress_types", strings.Join(s.Types, " "), from)
-		_, from = x.findResponseRules(hasCompressMinSize)
-		add("compress_min_size", sizeText(s.MinSize), from)
-	case from != nil:
-		add("compress", "false", from)
 	}
 	return all
 }

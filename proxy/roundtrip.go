@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"errors"
 	"sync"
 	"time"
@@ -243,16 +242,7 @@ func (at *attempt) startResponseBody() {
 // it and the member race to end the call. A member that aborts then has not failed, and the client
 // gets DEADLINE_EXCEEDED.
 
-// isGRPC reports whether the request is gRPC, gRPC-Web or a Connect stream.
-func (x *exchange) isGRPC() bool {
-	if !x.req.Has(h1.ContentType) {
-		return false
-	}
-	kind := x.req.Value(h1.ContentType)
-	return bytes.HasPrefix(kind, grpcType) || bytes.HasPrefix(kind, connectType)
-}
-
-var grpcType, connectType = []byte("application/grpc"), []byte("application/connect+")
+func (x *exchange) isGRPC() bool { return x.req.Has(h1.ContentType) && headers.IsGRPC(&x.req.Section) }
 
 // grpcDeadlinePassed reports whether the request is a gRPC call past its deadline.
 func (x *exchange) grpcDeadlinePassed() bool {

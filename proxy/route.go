@@ -10,6 +10,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
@@ -97,6 +98,7 @@ type route struct {
 	template                    *rewrite.Target // To or Redirect if it uses them; else nil
 	redirectTarget              *redirectTarget // may be nil
 	requestRules, responseRules []headerRule
+	rules                       []*filter.Rule // by index in ruleKinds; nil for a kind that it lacks
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
@@ -202,7 +204,8 @@ func (r *route) compileRules() []error {
 	var errsRequest, errsResponse []error
 	r.requestRules, errsRequest = newHeaderRules(r.RequestFields, false)
 	r.responseRules, errsResponse = newHeaderRules(r.ResponseFields, true)
-	return slices.Concat([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, errsRequest, errsResponse)
+	return slices.Concat([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, errsRequest, errsResponse,
+		r.compileFilters("route "+r.label))
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.

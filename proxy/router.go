@@ -313,7 +313,7 @@ func (x *exchange) findRoute() error {
 	case rt == nil && x.site.defaultOrigin != nil:
 		x.outcome.Farm = x.site.defaultOrigin.Farm
 	}
-	if x.hasRules || x.listener != nil {
+	if x.hasRules || x.site.rules != nil || x.listener != nil {
 		if err := x.applyRules(); err != nil {
 			return err
 		}

@@ -139,8 +139,8 @@ func (s *site) listener(name string) *listener {
 func hasMaxBody(r *route) bool      { return r.MaxBody != 0 }
 func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
-// applyRules applies the listener's and routes' rules. An error means a local response.
-func (x *exchange) applyRules() error {
+// applyRemainingRules applies the rules that are not filters yet.
+func (x *exchange) applyRemainingRules() error {
 	if err := x.redirectToHTTPS(); err != nil || !x.hasRules {
 		return err
 	}

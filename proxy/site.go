@@ -106,6 +106,7 @@ type site struct {
 	routed *site
 
 	listeners []listener
+	rules     matchedRoutes // see outerRules
 	access    accessState
 
 	hasHedges bool // some route enables hedging
@@ -136,6 +137,7 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 
 func newSite(s *Site) *site {
 	st := &site{Site: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
+	st.rules = outerRules("proxy", Route{Rules: Rules{Responses: s.Responses}})
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)
 	st.BufferTotal = cmp.Or(s.BufferTotal, DefaultBufferTotal)

@@ -1,5 +1,70 @@
 // Package filter is the interface between the proxy and its route rules.
+//
+// A filter is the compiled form of one setting of one route. It is immutable, serves concurrent
+// requests, and sees each only as a [Request]. It implements the phases that it needs, which run in
+// this order: [Admitter], [RequestEditor], [PageFinder] and [ResponseEditor]. The subpackages hold
+// the filters, and the table in proxy/rule_kinds.go orders them within a phase.
 package filter
+
+import (
+	"strconv"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/errorpage"
+)
+
+// Filter is a compiled setting.
+type Filter interface {
+	// Explain adds the filter's lines, if any, to the output of "backhand explain".
+	Explain(e *Explanation)
+}
+
+// Admitter is a filter that decides on a request once, before its body is read.
+type Admitter interface {
+	// Admit returns nil, or a *failure.Error with which the agent responds itself. It may set the
+	// results in r, and it may block. If r.IsExplain is set, it must have no effect outside r.
+	Admit(r *Request) error
+}
+
+// RequestEditor is a filter that changes the headers that a member receives.
+type RequestEditor interface {
+	// EditRequest edits the header lines in b[from:], from which hop-by-hop headers have already
+	// been removed. It runs once per attempt, concurrently in a hedge, so it must not change r.
+	EditRequest(r *Request, member string, b []byte, from int) []byte
+}
+
+// PageFinder is a filter that replaces the body of an error response.
+type PageFinder interface {
+	// FindPage returns the page, or nil. byAgent is set if an agent generated the response.
+	FindPage(r *Request, status int, byAgent bool) *errorpage.Page
+}
+
+// ResponseEditor is a filter that changes the headers of a response, or wraps its body.
+type ResponseEditor interface {
+	EditResponse(r *Request, res *Response)
+}
+
+// Overrider is a filter that sets or removes headers. Trailers with their names are dropped.
+type Overrider interface {
+	Overrides(name []byte, inResponse bool) bool
+}
+
+// Rule is a filter with its place in the configuration.
+type Rule struct {
+	Filter
+	Setting string // the name in the configuration file
+	From    string // "route" and its label, "listen", "status" or "proxy"
+	Access  bool   // it is an access rule
+}
+
+// Response is a response whose headers are about to be sent.
+type Response struct {
+	Head   *h1.Response
+	Source Source
+	Member string // the name of the last member tried, or ""
+	Via    []byte // the value that the agent adds to Via; nil: none
+	Body   Body   // receives the body, except in a tunnel; a filter may wrap it
+}
 
 // Source says where a response comes from.
 type Source uint8
@@ -11,3 +76,39 @@ const (
 	FromPage          // a member's status and headers, with an error page as the body
 	FromAgent         // this agent's own response, with or without an error page
 )
+
+// Body receives a response body. Finish is not called for an incomplete one.
+type Body interface {
+	Write(p []byte) error // does not retain p
+	Flush() error
+	Finish(trailers []h1.Field) error
+}
+
+// Explanation collects the descriptions of a hypothetical request's rules.
+type Explanation struct {
+	Request   *Request
+	Rule      *Rule // the rule being described
+	Forwarded bool  // the request is admitted, and its limits and headers are of interest
+	ToMember  bool  // the request's route does not respond itself
+	Lines     []Line
+}
+
+// Line describes a rule.
+type Line struct{ Key, Value, From string }
+
+// Add adds a line for the current rule.
+func (e *Explanation) Add(value string) {
+	e.Lines = append(e.Lines, Line{e.Rule.Setting, value, e.Rule.From})
+}
+
+// SizeText formats a size limit.
+func SizeText(n int64) string {
+	if n <= 0 {
+		return "no limit"
+	}
+	units := []string{" bytes", "KiB", "MiB", "GiB"}
+	for n%1024 == 0 && len(units) > 1 {
+		n, units = n/1024, units[1:]
+	}
+	return strconv.FormatInt(n, 10) + units[0]
+}

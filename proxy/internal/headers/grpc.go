@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"bytes"
 	"strings"
 	"time"
 
@@ -60,3 +61,11 @@ func GRPCStatusAsHTTP(fields []h1.Field) int {
 	}
 	return 0
 }
+
+// IsGRPC reports whether a request is gRPC, gRPC-Web or a Connect stream.
+func IsGRPC(s *h1.Section) bool {
+	kind := s.Value(h1.ContentType)
+	return bytes.HasPrefix(kind, grpcType) || bytes.HasPrefix(kind, connectType)
+}
+
+var grpcType, connectType = []byte("application/grpc"), []byte("application/connect+")

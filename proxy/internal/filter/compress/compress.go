@@ -1,0 +1,96 @@
+// Package compress has the filters for compress, compress_types and compress_min_size.
+package compress
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/compression"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
+)
+
+type (
+	// Codings lists the codings in order of preference. An empty list disables compression.
+	Codings []string
+	// Types selects the responses to compress by their media type.
+	Types []string
+	// MinSize selects them by their length.
+	MinSize int64
+)
+
+// settings returns the request's settings. ok is false without compression; gRPC has its own.
+func (c Codings) settings(r *filter.Request) (s compression.Settings, ok bool) {
+	s.Codings, s.MinSize = c, cmp.Or(int64(filter.Find[MinSize](r)), compression.DefaultMinSize)
+	if s.Types = filter.Find[Types](r); s.Types == nil {
+		s.Types = compression.DefaultTypes
+	}
+	return s, len(c) > 0 && !headers.IsGRPC(&r.Head.Section)
+}
+
+// EditRequest restores the member's own entity tags in If-Match and If-None-Match.
+func (c Codings) EditRequest(r *filter.Request, _ string, b []byte, from int) []byte {
+	if !r.Head.Has(h1.IfMatch) && !r.Head.Has(h1.IfNoneMatch) {
+		return b
+	}
+	s, ok := c.settings(r)
+	end := len(b) // the edited lines are appended, and then replace the original ones
+	for line := range bytes.Lines(b[from:end]) {
+		name, value, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\r\n")), []byte(": "))
+		if id := h1.IDOf(name); ok && (id == h1.IfMatch || id == h1.IfNoneMatch) {
+			b = h1.AppendField(b, name, s.RestoreETags(r.Head, &h1.Field{ID: id, Value: value}))
+		} else {
+			b = append(b, line...)
+		}
+	}
+	return append(b[:from], b[end:]...)
+}
+
+// EditResponse compresses a member's response.
+func (c Codings) EditResponse(r *filter.Request, res *filter.Response) {
+	if s, ok := c.settings(r); ok && res.Source == filter.FromMember {
+		if coding := s.EditHeaders(r.Head, res.Head); coding != "" && r.Head.MethodID != h1.MethodHead {
+			res.Body = &encoder{compression.NewWriter(coding, res.Body.Write), res.Body}
+		}
+	}
+}
+
+// encoder compresses a body on its way to next.
+type encoder struct {
+	*compression.Writer
+	next filter.Body
+}
+
+func (e *encoder) Flush() error {
+	if err := e.Writer.Flush(); err != nil {
+		return err
+	}
+	return e.next.Flush()
+}
+
+func (e *encoder) Finish(trailers []h1.Field) error {
+	if err := e.Close(); err != nil {
+		return err
+	}
+	return e.next.Finish(slices.DeleteFunc(trailers, func(f h1.Field) bool { // these were not announced
+		return compression.ProtectsBody(headers.UnsafeString(f.Name))
+	}))
+}
+
+func (c Codings) Explain(e *filter.Explanation) {
+	if e.ToMember && (len(c) > 0 || e.Rule.From != "proxy") {
+		e.Add(cmp.Or(strings.Join(c, " "), "false"))
+	}
+}
+
+func (t Types) Explain(e *filter.Explanation)   { explainOption(e, strings.Join(t, " ")) }
+func (n MinSize) Explain(e *filter.Explanation) { explainOption(e, filter.SizeText(int64(n))) }
+
+func explainOption(e *filter.Explanation, value string) {
+	if e.ToMember && len(filter.Find[Codings](e.Request)) > 0 {
+		e.Add(value)
+	}
+}

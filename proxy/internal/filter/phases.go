@@ -1,0 +1,58 @@
+package filter
+
+import (
+	"slices"
+
+	"backhand/proxy/internal/errorpage"
+)
+
+// Admit runs the admitters in r.Rules[from:] until one returns an error.
+func (r *Request) Admit(from int) error {
+	for _, rule := range r.Rules[from:] {
+		if f, ok := rule.Filter.(Admitter); ok {
+			if err := f.Admit(r); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// EditRequest runs the request editors.
+func (r *Request) EditRequest(member string, b []byte, from int) []byte {
+	for _, rule := range r.Rules {
+		if f, ok := rule.Filter.(RequestEditor); ok {
+			b = f.EditRequest(r, member, b, from)
+		}
+	}
+	return b
+}
+
+// FindPage returns the first page that a filter finds, or nil. r may be nil.
+func (r *Request) FindPage(status int, byAgent bool) (page *errorpage.Page) {
+	for i := 0; r != nil && i < len(r.Rules) && page == nil; i++ {
+		if f, ok := r.Rules[i].Filter.(PageFinder); ok {
+			page = f.FindPage(r, status, byAgent)
+		}
+	}
+	return page
+}
+
+// EditResponse runs the response editors, and returns the resulting Via and Body.
+func (r *Request) EditResponse(res Response) (via []byte, body Body) {
+	r.response = res
+	for _, rule := range r.Rules {
+		if f, ok := rule.Filter.(ResponseEditor); ok {
+			f.EditResponse(r, &r.response)
+		}
+	}
+	return r.response.Via, r.response.Body
+}
+
+// Overrides reports whether a filter sets or removes a header. r may be nil.
+func (r *Request) Overrides(name []byte, inResponse bool) bool {
+	return r != nil && slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
+		f, ok := rule.Filter.(Overrider)
+		return ok && f.Overrides(name, inResponse)
+	})
+}

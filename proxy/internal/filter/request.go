@@ -1,0 +1,50 @@
+package filter
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/urlpath"
+)
+
+// Request is a request as filters see it. It is pooled, so nothing in it may be retained.
+type Request struct {
+	Head      *h1.Request
+	Client    *headers.Forwarding
+	Peer      netip.AddrPort // the other end of the connection, or the source in a PROXY header
+	Scheme    string
+	Host      string // as received
+	Authority string // the host and port that the client used, according to trusted proxies
+	Path      *urlpath.Path
+	Query     string    // without the question mark
+	Time      time.Time // of arrival
+	IsExplain bool      // the request is hypothetical
+
+	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
+	// client that sends no body disconnects. done must be called before Admit returns.
+	Context func() (ctx context.Context, done func())
+
+	Rules   []*Rule // in order of execution
+	Scratch []byte  // filters may append values to it, which stay valid for the whole request
+
+	// The results of admission:
+
+	response Response // here, so that passing its address does not allocate
+}
+
+// Find returns the request's first filter of type T, or the zero value.
+func Find[T Filter](r *Request) (none T) {
+	for _, rule := range r.Rules {
+		if f, ok := rule.Filter.(T); ok {
+			return f
+		}
+	}
+	return none
+}
+
+// Attach adds a filter to the later phases of this request only. With it, an Admitter carries
+// state, such as the headers that an external service returned.
+func (r *Request) Attach(f Filter) { r.Rules = append(r.Rules, &Rule{Filter: f}) }

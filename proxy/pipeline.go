@@ -1,0 +1,132 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+
+	"backhand/proxy/internal/filter"
+)
+
+// combination says whose rules of one kind apply if several matching routes have one.
+type combination uint8
+
+const (
+	allRoutes         combination = iota // the most specific first
+	allRoutesReversed                    // so that the most specific has the last word
+	allByNarrowness                      // the narrowest paths first
+	firstRoute
+	narrowestRoute
+	routesInEffect  // see matchedRoutes.inEffect
+	inheritedRoutes // all that the request reaches only by inheritance
+)
+
+// choose reduces and orders ls in place. Each of its routes has a rule of the kind.
+func (c combination) choose(ls matchedRoutes) matchedRoutes {
+	switch c {
+	case allRoutesReversed:
+		slices.Reverse(ls)
+	case allByNarrowness, narrowestRoute:
+		slices.SortStableFunc(ls, func(a, b *route) int { return compareNarrowness(b, a) })
+	case routesInEffect:
+		n := 0
+		for r := range ls.inEffect(func(*route) bool { return true }) {
+			ls[n], n = r, n+1
+		}
+		return ls[:n]
+	}
+	if c == firstRoute || c == narrowestRoute {
+		return ls[:1]
+	}
+	return ls
+}
+
+// appendRules appends the access rules of guards and the other rules of routes, except for those
+// that list already has. The first numRouting guards are not inherited.
+func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting int) []*filter.Rule {
+	var buf [8]*route
+	known := list
+	for k := range ruleKinds {
+		kind, candidates, chosen := &ruleKinds[k], routes, buf[:0]
+		if kind.combine == inheritedRoutes {
+			candidates = guards[min(numRouting, len(guards)):]
+		} else if kind.access {
+			candidates = guards
+		}
+		for _, r := range candidates {
+			if r.rules[k] != nil {
+				chosen = append(chosen, r)
+			}
+		}
+		if len(chosen) > 1 {
+			chosen = kind.combine.choose(chosen)
+		}
+		for _, r := range chosen {
+			if !slices.Contains(known, r.rules[k]) {
+				list = append(list, r.rules[k])
+			}
+		}
+	}
+	return list
+}
+
+// outerRules compiles the settings of a listener or the site as a route for all paths, which
+// follows the routes of a request. It returns nil if there are none, and skips invalid ones.
+func outerRules(from string, settings Route) matchedRoutes {
+	r := &route{Route: settings}
+	r.compileFilters(from)
+	if !slices.ContainsFunc(r.rules, func(rule *filter.Rule) bool { return rule != nil }) {
+		return nil
+	}
+	return matchedRoutes{r}
+}
+
+// selectRules sets x.rules to the filters' view of the request, with the rules that apply to it.
+func (x *exchange) selectRules() {
+	r := &x.rulesBuf
+	if r.Context == nil {
+		r.Context = x.admissionContext // allocates once per pooled exchange
+	}
+	*r = filter.Request{
+		Head: &x.req, Client: &x.client, Peer: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort),
+		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
+		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain,
+		Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
+	}
+	var buf [8]*route
+	routes := append(buf[:0], x.routes...)
+	if !x.isLocal {
+		routes = append(routes, x.site.rules...)
+		if x.isExplain {
+			routes = append(routes, x.site.defaultRules()...)
+		}
+	}
+	r.Rules = appendRules(r.Rules, routes, x.accessRoutes, len(x.routes))
+	x.rules, x.numOwnRules = r, len(r.Rules)
+}
+
+// applyRules selects the request's rules and lets them admit it. An error means a local response.
+func (x *exchange) applyRules() error {
+	x.selectRules()
+	r := x.rules
+	err := r.Admit(0)
+	if err == nil {
+		err = x.applyRemainingRules()
+	}
+	x.updateNow() // a filter may have blocked
+	return err
+}
+
+// admissionContext implements filter.Request.Context.
+func (x *exchange) admissionContext() (context.Context, func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	stopTimer, stopWatch := func() {}, func() {}
+	if deadline := x.timeouts.totalDeadline; !deadline.IsZero() {
+		ctx, stopTimer = context.WithDeadline(ctx, deadline)
+	}
+	if x.body.isEmpty { // otherwise the watch would consume the body
+		stopWatch = x.downstream.watchDisconnect(cancel)
+	}
+	return ctx, func() { stopWatch(); stopTimer(); cancel() }
+}

@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"cmp"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/compress"
+)
+
+// ruleKind is a kind of route rule.
+type ruleKind struct {
+	setting string // the name in the configuration file
+	// access marks a rule that restricts access. Routes can inherit it, it also guards rewritten
+	// paths, and it is part of the access digest. Its filter must be a filter.Guard.
+	access  bool
+	combine combination
+	// compile returns a route's filter, and whether the route has the setting.
+	compile func(r *ruleInput) (filter.Filter, bool)
+}
+
+// ruleKinds lists the kinds of rules in order of execution. The rules of a request, Explain,
+// Bypasses and AccessDigests are all derived from it.
+var ruleKinds = []ruleKind{
+	// The header rules precede compression, so that they can prevent it and cannot remove its Vary.
+	{"compress", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return compress.Codings(r.responses.Compress), r.responses.Compress != nil
+	}},
+	{"compress_types", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return compress.Types(r.responses.CompressTypes), r.responses.CompressTypes != nil
+	}},
+	{"compress_min_size", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return compress.MinSize(r.responses.CompressMinSize), r.responses.CompressMinSize != 0
+	}},
+}
+
+// ruleInput is a route whose rules are being compiled.
+type ruleInput struct {
+	*route
+	responses ResponseRules // zero if the route has none
+	errs      []error
+}
+
+// compileFilters sets r.rules. from names the route for Explain. The result may contain nil errors.
+func (r *route) compileFilters(from string) []error {
+	in := ruleInput{route: r, responses: *cmp.Or(r.Responses, &ResponseRules{})}
+	r.rules = make([]*filter.Rule, len(ruleKinds))
+	for k, kind := range ruleKinds {
+		if f, isSet := kind.compile(&in); isSet {
+			r.rules[k] = &filter.Rule{Filter: f, Setting: kind.setting, From: from, Access: kind.access}
+		}
+	}
+	return in.errs
+}
