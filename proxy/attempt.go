@@ -48,10 +48,11 @@ type attemptState struct {
 	grpcStatus   int          // of a failed gRPC call, as an HTTP status; otherwise 0
 	loadLimit    float64      // see setLoadLimit; 0: none
 
-	fallbackURL *url.URL // replaces the request's URL if not nil
-	dest        pool.Destination
-	reach       *Reach
-	sentAt      time.Time // when a connection was obtained
+	fallbackURL   *url.URL // replaces the request's URL if not nil
+	forwardStatus int      // to send with the page from fallbackURL; 0: its own
+	dest          pool.Destination
+	reach         *Reach
+	sentAt        time.Time // when a connection was obtained
 }
 
 func (x *exchange) newAttempt(d *decision) *attempt {
@@ -77,7 +78,7 @@ func (x *exchange) newAttempt(d *decision) *attempt {
 		at.toAgent = !d.member.Node.Direct
 		at.setLoadLimit(d)
 	case d.fallbackURL != nil:
-		at.fallbackURL = d.fallbackURL
+		at.fallbackURL, at.forwardStatus = d.fallbackURL, x.site.ForwardStatus[d.member.Farm]
 		at.dest = pool.Destination{Kind: pool.ToPhysical, Addr: d.member.HostPort()}
 		at.dest.SetScheme(d.fallbackURL.Scheme)
 		at.reach = &x.site.defaultReach

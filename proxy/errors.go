@@ -37,7 +37,7 @@ func (x *exchange) writeLocalResponse(err error) {
 	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
-	body, page := []byte(text), x.errorPageFor(status)
+	body, page := []byte(text), x.rules.FindPage(status, true)
 	if page != nil {
 		body = page.Body
 	} else if text != "" {

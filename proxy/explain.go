@@ -404,7 +404,6 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	for _, r := range slices.Backward(x.routes) {
 		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
-	all = append(all, x.explainResponseRules()...)
 	all = append(all, x.explainFilters(false, forwarded)...)
 	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
 		at := len(all)

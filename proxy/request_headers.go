@@ -54,7 +54,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	if x.rules != nil {
 		b = x.rules.EditRequest(at.memberName(), b, headerStart)
 	}
-	if x.forwardStatus() != 0 {
+	if at.forwardStatus != 0 {
 		return h1.AppendEnd(x.appendLoopHeaders(removeConditions(b, headerStart), at))
 	}
 	b = x.appendLoopHeaders(b, at)
@@ -72,7 +72,11 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 func (x *exchange) appendTarget(b []byte, at *attempt) []byte {
 	req := &x.req
 	if at.fallbackURL != nil {
-		return appendFallbackTarget(b, x.fallbackMethod(), at.fallbackURL)
+		method := req.Method
+		if at.forwardStatus != 0 && req.MethodID != h1.MethodHead {
+			method = []byte("GET") // servers reject other methods for files
+		}
+		return appendFallbackTarget(b, method, at.fallbackURL)
 	}
 	b = h1.AppendRequestLine(b, req.Method, x.pathForMember(at.member), x.upstreamQuery())
 	if host := x.upstreamHost(); host != "" {
@@ -229,4 +233,14 @@ func (x *exchange) appendLoopHeaders(b []byte, at *attempt) []byte {
 	}
 	b = append(append(b, ' '), x.h.pseudonym...)
 	return append(b, "\r\n"...)
+}
+
+// removeConditions removes the headers in b[from:] that could make a page partial or empty.
+func removeConditions(b []byte, from int) []byte {
+	for _, name := range []string{
+		"range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since",
+	} {
+		b = headers.RemoveLines(b, from, name)
+	}
+	return b
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
@@ -36,8 +38,9 @@ func (x *exchange) relay() {
 		return
 	}
 	x.stopWatching() // writes now detect a disconnect
-	if x.res.Status >= 400 {
-		if page := x.replacementPage(); page != nil {
+	if x.res.Status >= 400 && at.forwardStatus == 0 {
+		// Agents of all versions add Via to the responses that they relay, and not to their own.
+		if page := x.rules.FindPage(x.res.Status, at.toAgent && !x.res.Has(h1.Via)); page != nil {
 			x.relayWithPage(page)
 			return
 		}
@@ -55,7 +58,10 @@ func (x *exchange) relay() {
 	if x.res.Reason == nil {
 		x.res.Reason = emptyReasonPhrase
 	}
-	x.applyForwardStatus()
+	if at.forwardStatus != 0 && x.status/100 != 3 { // the page becomes an error; a redirect stays one
+		x.res.Status, x.res.Reason, x.status = at.forwardStatus, nil, at.forwardStatus
+		errorpage.ForbidCaching(x.res)
+	}
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
 	out, err := x.sendHeader(filter.FromMember, nil)
 	if err == nil && buffered {
@@ -71,6 +77,20 @@ func (x *exchange) relay() {
 	if err = x.endAttempt(err); err != nil {
 		x.abortResponse(err)
 	}
+}
+
+// relayWithPage sends the member's status and headers with the page as the body.
+func (x *exchange) relayWithPage(page *errorpage.Page) {
+	x.status, x.res.Reason = x.res.Status, nil
+	for i := range x.res.Fields { // they point into the buffer that the body will overwrite
+		f := &x.res.Fields[i]
+		f.Name, f.Value = bytes.Clone(f.Name), bytes.Clone(f.Value)
+	}
+	x.at.discardBody()
+	x.updateNow()
+	x.at.end(x.resultOfStatus())
+	x.writeWholeResponse(filter.FromPage, page, page.Body)
+	x.updateNow()
 }
 
 // replaceResponse responds locally instead of with a response that this client cannot use.
@@ -172,7 +192,7 @@ func (x *exchange) relayBody(out filter.Body) error {
 		}
 		// While more data is ready, coalesce it. Larger blocks compress better, and larger HTTP/2
 		// frames save TLS records and system calls.
-		if coalesce := (!direct || bulkMode && x.isHTTP2) && x.memberHasMoreData(); !coalesce {
+		if coalesce := (!direct || bulkMode && x.isHTTP2) && at.hasMoreData(); !coalesce {
 			if err := out.Flush(); err != nil {
 				return err
 			}
@@ -313,8 +333,7 @@ func (x *exchange) classifySpliceError(err error) error {
 	return failure.New(failure.IncompleteResponse, err)
 }
 
-// memberHasMoreData reports whether the next read from the member is known not to block.
-func (x *exchange) memberHasMoreData() bool {
-	m := x.at.conn
-	return m.TCP() != nil && m.Peek() == socket.PeekData
+// hasMoreData reports whether the next read from the member is known not to block.
+func (at *attempt) hasMoreData() bool {
+	return at.conn.TCP() != nil && at.conn.Peek() == socket.PeekData
 }

@@ -43,7 +43,7 @@ func (at *attempt) sendAndReadHead() error {
 // become this request's response. If that fails, it sends nothing and returns socket.ErrStaleConn.
 func (at *attempt) sendRequest(out *socket.Buffer, now time.Time) error {
 	x, m := at.x, at.conn
-	short := x.forwardStatus() != 0 || at.inlineBody(out) // a page is fetched without the body
+	short := at.forwardStatus != 0 || at.inlineBody(out) // a page is fetched without the body
 	quiet := short && m.WasIdle() && m.RoundTripDetectsStale()
 	if m.WasIdle() && !quiet && m.ClosedByPeer() {
 		out.Release()

@@ -5,6 +5,7 @@ import (
 
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/compress"
+	"backhand/proxy/internal/filter/errorpages"
 )
 
 // ruleKind is a kind of route rule.
@@ -21,6 +22,19 @@ type ruleKind struct {
 // ruleKinds lists the kinds of rules in order of execution. The rules of a request, Explain,
 // Bypasses and AccessDigests are all derived from it.
 var ruleKinds = []ruleKind{
+	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
+		byKey := errorpages.Pages{}
+		for key, page := range r.responses.ErrorPages {
+			if byKey[key] = nil; page != nil {
+				byKey[key] = &page.page
+			}
+		}
+		return byKey, r.responses.ErrorPages != nil
+	}},
+	{"intercept_errors", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		intercept := r.responses.InterceptErrors
+		return errorpages.Intercept(intercept != nil && *intercept), intercept != nil
+	}},
 	// The header rules precede compression, so that they can prevent it and cannot remove its Vary.
 	{"compress", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return compress.Codings(r.responses.Compress), r.responses.Compress != nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/template"
@@ -302,4 +303,35 @@ func (x *exchange) redirectToHTTPS() error {
 func isACMEChallenge(path string) bool {
 	token, ok := strings.CutPrefix(path, acmeChallengePath)
 	return ok && token != "" && token[0] != '.' && !strings.ContainsAny(token, `/\%;`)
+}
+
+// ResponseRules select error pages and compression for a site or a route. The agent that accepts
+// the client applies them. A field that a route leaves zero comes from a broader route or the site.
+type ResponseRules struct {
+	// ErrorPages maps a status from 400 to 599, "4xx" or "5xx" to the body of the agents' own
+	// responses with that status. A nil page selects the built-in text.
+	ErrorPages map[string]*ErrorPage
+	// InterceptErrors also uses ErrorPages for members' 5xx responses.
+	InterceptErrors *bool
+
+	// Compress lists "zstd" and "gzip" in order of preference. If empty but not nil, it disables
+	// compression.
+	Compress []string
+	// CompressTypes are lower-case path.Match patterns for media types. The default has text types.
+	CompressTypes []string
+	// CompressMinSize is the length below which a body is not compressed. The default is 1 KiB.
+	CompressMinSize int64
+}
+
+// ErrorPage is an immutable body for error responses.
+type ErrorPage struct{ page errorpage.Page }
+
+// NewErrorPage returns the page for a file with the given content, which it retains. The file's
+// extension determines the media type, unless the content is a complete HTTP response.
+func NewErrorPage(file string, content []byte) (*ErrorPage, error) {
+	page, err := errorpage.Parse(file, content)
+	if err != nil {
+		return nil, err
+	}
+	return &ErrorPage{page}, nil
 }

@@ -1,0 +1,63 @@
+// Package errorpages has the filters for error_pages and intercept_errors.
+package errorpages
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
+)
+
+// Pages maps keys such as "503" and "5xx" to pages. A nil page selects the built-in text.
+type Pages map[string]*errorpage.Page
+
+// Intercept says whether members' 5xx responses get pages too.
+type Intercept bool
+
+// find returns the page for a status, with its key, from the first rule that has a key for it.
+func find(r *filter.Request, status int) (page *errorpage.Page, key string, from *filter.Rule) {
+	for _, rule := range r.Rules {
+		pages, _ := rule.Filter.(Pages)
+		for _, key := range errorpage.Keys(status) {
+			if page, found := pages[key]; found {
+				return page, key, rule
+			}
+		}
+	}
+	return nil, "", nil
+}
+
+// FindPage returns no page to gRPC clients, because they would show its text as the error message.
+func (Pages) FindPage(r *filter.Request, status int, byAgent bool) (page *errorpage.Page) {
+	intercepts := status >= 500 && bool(filter.Find[Intercept](r))
+	if status >= 400 && (byAgent || intercepts) && !headers.IsGRPC(&r.Head.Section) {
+		page, _, _ = find(r, status)
+	}
+	return page
+}
+
+// Explain lists the pages that no other rule hides, sorted together with those of earlier rules.
+func (p Pages) Explain(e *filter.Explanation) {
+	for key, page := range p {
+		status, _ := strconv.Atoi(strings.ReplaceAll(key, "x", "9")) // no page of its own, in practice
+		switch _, used, from := find(e.Request, status); {
+		case used != key || from != e.Rule:
+		case page == nil:
+			e.Add(key + ": (built-in)")
+		default:
+			e.Add(key + ": " + page.File)
+		}
+	}
+	if i := slices.IndexFunc(e.Lines, func(l filter.Line) bool { return l.Key == e.Rule.Setting }); i >= 0 {
+		slices.SortFunc(e.Lines[i:], func(a, b filter.Line) int { return strings.Compare(a.Value, b.Value) })
+	}
+}
+
+func (i Intercept) Explain(e *filter.Explanation) {
+	if e.ToMember {
+		e.Add(strconv.FormatBool(bool(i)))
+	}
+}
