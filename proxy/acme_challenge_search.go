@@ -11,6 +11,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/urlpath"
 )
 
 // When members run their own ACME clients, such as certbot, only the member that placed an order
@@ -43,7 +44,7 @@ var errChallengeMissed = errors.New("the member cannot answer the ACME challenge
 // missedChallenge reports whether the request is an ACME challenge and the response is not its
 // answer. Some applications respond to every path with 200 and a page.
 func (x *exchange) missedChallenge() bool {
-	token, ok := strings.CutPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath)
+	token, ok := strings.CutPrefix(headers.UnsafeString(x.req.Path), urlpath.ACMEChallenge)
 	if !ok || x.hop != nil || x.route == nil || x.req.MethodID != h1.MethodGet ||
 		!isChallengeToken(token) || !x.canResend() {
 		return false

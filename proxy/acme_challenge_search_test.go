@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/urlpath"
 )
 
-const testChallenge = acmeChallengePath + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
+const testChallenge = urlpath.ACMEChallenge + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
 
 // challengeFarm starts a front with one member for each response, which it tries in order. A
 // response is a status or "page", or "refuses" or "hangs" for a member that accepts no connection.
@@ -65,7 +66,7 @@ func TestChallengeReachesTheMemberThatHasIt(t *testing.T) {
 		{"a redirect is preferred", "GET", testChallenge, "404 301 404", "301 m1", 4},
 		{"member limit", "GET", testChallenge, strings.Repeat("404 ", 32) + "200", "404 m31", 32},
 		{"not a token", "GET", testChallenge + ".php", "404 200", "404 m0", 1},
-		{"short token", "GET", acmeChallengePath + "test", "404 200", "404 m0", 1},
+		{"short token", "GET", urlpath.ACMEChallenge + "test", "404 200", "404 m0", 1},
 		{"other path", "GET", "/missing", "404 200", "404 m0", 1},
 		{"other method", "DELETE", testChallenge, "404 200", "404 m0", 1},
 	} {

@@ -38,9 +38,17 @@ func (x *exchange) writeLocalResponse(err error) {
 		headers.Add(res, name, value)
 	}
 	body, page := []byte(text), x.rules.FindPage(status, true)
-	if page != nil {
+	if x.rules != nil {
+		res.Fields = append(res.Fields, x.rules.AnswerHeaders...)
+	}
+	switch {
+	case x.rules != nil && x.rules.AnswerBody != nil:
+		body, page, res.Length = x.rules.AnswerBody, nil, int64(len(x.rules.AnswerBody))
+	case x.reason == failure.HTTP1Required: // the stream is reset
+		page = nil
+	case page != nil:
 		body = page.Body
-	} else if text != "" {
+	case text != "":
 		headers.Add(res, "Content-Type", "text/plain; charset=utf-8")
 		headers.Add(res, "X-Content-Type-Options", "nosniff")
 		headers.Add(res, "Cache-Control", "no-store")
@@ -109,7 +117,7 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 		case failure.NoPassword, failure.WrongPassword:
 			yield("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 		case failure.RedirectToMember, failure.RouteRedirect:
-			yield("Location", x.location)
+			_ = x.location == "" || yield("Location", x.location)
 		case failure.GRPCDeadline:
 			if !yield("Content-Type", headers.UnsafeString(x.req.Value(h1.ContentType))) {
 				return

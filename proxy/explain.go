@@ -111,6 +111,9 @@ func (h *Handler) Explain(q Question) Explanation {
 		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)+string(x.rewrittenQuery)
 	}
 	e.Route, e.Rules, e.Redirect = x.outcome.Route, x.explainRules(err == nil && (x.hasRules || q.RouteOnly)), x.location
+	if location, ok := (&h1.Section{Fields: x.rules.AnswerHeaders}).Lookup("Location"); ok {
+		e.Redirect = string(location)
+	}
 	if rt := x.routes.terminal(); rt != nil && len(x.routes) > 1 {
 		e.FarmOf = rt.label
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
@@ -126,6 +127,7 @@ func New(cfg Config, s *Site) *Handler {
 func (h *Handler) SetSite(s *Site) {
 	next := newSite(s)
 	next.access = newAccessState(s, h.site.Load(), h.cfg.Now())
+	next.shared = &filter.Site{HTTPSPort: s.HTTPSPort}
 	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
 }
 

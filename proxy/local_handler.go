@@ -24,10 +24,8 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/urlpath"
 )
-
-// acmeChallengePath is the prefix of ACME http-01 challenges (RFC 8555, section 8.3).
-const acmeChallengePath = "/.well-known/acme-challenge/"
 
 // findLocalHandler returns the handler for another agent's message or an ACME challenge, which
 // bypass routes and limits. It returns nil for other requests.
@@ -40,7 +38,7 @@ func (x *exchange) findLocalHandler() http.Handler {
 		}
 		return nil
 	}
-	token, ok := strings.CutPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath)
+	token, ok := strings.CutPrefix(headers.UnsafeString(x.req.Path), urlpath.ACMEChallenge)
 	if !ok || cfg.Challenge == nil || x.req.MethodID != h1.MethodGet {
 		return nil
 	}

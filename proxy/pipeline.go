@@ -97,6 +97,11 @@ func (x *exchange) selectRules() {
 	var buf [8]*route
 	routes := append(buf[:0], x.routes...)
 	if !x.isLocal {
+		if l := x.listener; l != nil {
+			if len(x.routes) == 0 || len(x.routes[0].Listen) == 0 { // a route for the port is exempt
+				routes = append(routes, l.httpsRules...)
+			}
+		}
 		routes = append(routes, x.site.rules...)
 		if x.isExplain {
 			routes = append(routes, x.site.defaultRules()...)
@@ -110,10 +115,12 @@ func (x *exchange) selectRules() {
 func (x *exchange) applyRules() error {
 	x.selectRules()
 	r := x.rules
+	r.Site = x.site.shared
 	err := r.Admit(0)
 	if err == nil {
 		err = x.applyRemainingRules()
 	}
+	r.Site = nil  // it grows with the routes; see site.routed
 	x.updateNow() // a filter may have blocked
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/urlpath"
 )
 
 // relay sends the member's response, whose headers are in x.res, to the client.
@@ -143,7 +144,7 @@ func (x *exchange) resultOfStatus() node.Result {
 	case x.route.isErrorStatus(status):
 		return node.Failed
 	case status >= 300 && status < 500 && status != 304:
-		if strings.HasPrefix(headers.UnsafeString(x.req.Path), acmeChallengePath) {
+		if strings.HasPrefix(headers.UnsafeString(x.req.Path), urlpath.ACMEChallenge) {
 			return node.GaveUp // only one member has the answer, so the others are no outliers
 		}
 		return node.Rejected

@@ -6,6 +6,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
+	"backhand/proxy/internal/filter/redirect"
 )
 
 // ruleKind is a kind of route rule.
@@ -22,6 +23,9 @@ type ruleKind struct {
 // ruleKinds lists the kinds of rules in order of execution. The rules of a request, Explain,
 // Bypasses and AccessDigests are all derived from it.
 var ruleKinds = []ruleKind{
+	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
+	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {

@@ -5,15 +5,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
@@ -113,6 +110,7 @@ type Listener struct {
 type listener struct {
 	Listener
 	responseRules []headerRule
+	httpsRules    matchedRoutes // see outerRules
 }
 
 // newListeners compiles only the listeners that affect requests. Most sites have none.
@@ -121,7 +119,11 @@ func newListeners(s *Site) (list []listener) {
 		response, _ := newHeaderRules(l.ResponseFields, true)
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 ||
 			s.Routes != nil && s.Routes.byPort[l.Port] != nil {
-			list = append(list, listener{l, response})
+			compiled := listener{Listener: l, responseRules: response}
+			if l.ToHTTPS {
+				compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
+			}
+			list = append(list, compiled)
 		}
 	}
 	return list
@@ -142,8 +144,8 @@ func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
 // applyRemainingRules applies the rules that are not filters yet.
 func (x *exchange) applyRemainingRules() error {
-	if err := x.redirectToHTTPS(); err != nil || !x.hasRules {
-		return err
+	if !x.hasRules {
+		return nil
 	}
 	if r := x.routes.narrowest(hasMaxBody); r != nil {
 		x.routeLimits.MaxBody = r.MaxBody
@@ -269,41 +271,6 @@ func (x *exchange) redirectByRoute(r *route) error {
 }
 
 var redirectEscaper = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
-
-// redirectToHTTPS redirects to the same URL with https if the listener or a route requires it.
-func (x *exchange) redirectToHTTPS() error {
-	if x.client.Proto == "https" {
-		return nil
-	}
-	status := http.StatusPermanentRedirect
-	if r := x.routes.first(func(r *route) bool { return r.Redirect == RedirectHTTPS }); r != nil {
-		status = cmp.Or(r.Answer, status)
-	} else if x.listener == nil || !x.listener.ToHTTPS || len(x.routes) > 0 && len(x.routes[0].Listen) > 0 {
-		return nil
-	}
-	if isACMEChallenge(x.path.Raw) {
-		return nil
-	}
-	host := x.client.Host
-	if !h1.ValidHost([]byte(host)) { // X-Forwarded-Host is not validated
-		host = x.host
-	}
-	if host = headers.StripPort(host); host == "" {
-		return failure.New(failure.NoHost, nil)
-	}
-	if port := x.site.HTTPSPort; port != 0 && port != 443 {
-		host = net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(int(port)))
-	}
-	x.location = "https://" + host + x.path.Raw + headers.UnsafeString(x.req.Query)
-	return failure.New(failure.RouteRedirect, failure.RouteStatus(status))
-}
-
-// isACMEChallenge reports whether path is an ACME challenge (RFC 8555, section 8.3), which a member
-// may have to answer before a certificate exists.
-func isACMEChallenge(path string) bool {
-	token, ok := strings.CutPrefix(path, acmeChallengePath)
-	return ok && token != "" && token[0] != '.' && !strings.ContainsAny(token, `/\%;`)
-}
 
 // ResponseRules select error pages and compression for a site or a route. The agent that accepts
 // the client applies them. A field that a route leaves zero comes from a broader route or the site.

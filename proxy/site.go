@@ -16,6 +16,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
@@ -108,6 +109,7 @@ type site struct {
 	listeners []listener
 	rules     matchedRoutes // see outerRules
 	access    accessState
+	shared    *filter.Site
 
 	hasHedges bool // some route enables hedging
 

@@ -140,7 +140,7 @@ func (a *AmbiguousPathError) Error() string {
 	return "ambiguous " + a.Part + " in the path: " + a.detail
 }
 
-// RouteStatus is a route's configured status, and the cause of RouteResponse and RouteRedirect.
+// RouteStatus is a cause that replaces the status of its reason, and suppresses the message.
 type RouteStatus int
 
 // Error implements error.

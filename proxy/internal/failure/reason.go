@@ -202,15 +202,15 @@ func MalformedLabel(err error) string {
 
 // Response returns the status and message for err, whose reason is r.
 func Response(r Reason, err error, farm string) (status int, text string) {
+	if own, ok := errors.AsType[RouteStatus](err); ok {
+		return int(own), ""
+	}
 	a := responses[r]
 	switch r {
 	case MalformedHead:
 		if e, ok := errors.AsType[*h1.Error](err); ok {
 			return e.Status, e.Text
 		}
-	case RouteRedirect, RouteResponse:
-		own, _ := errors.AsType[RouteStatus](err)
-		return int(own), ""
 	case AmbiguousPath:
 		if e, ok := errors.AsType[*AmbiguousPathError](err); ok {
 			return a.status, strings.ReplaceAll(a.text, "{part}", strconv.Quote(e.Part))

@@ -22,6 +22,7 @@ type Request struct {
 	Query     string    // without the question mark
 	Time      time.Time // of arrival
 	IsExplain bool      // the request is hypothetical
+	Site      *Site     // available only in Admit
 
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.
@@ -31,8 +32,22 @@ type Request struct {
 	Scratch []byte  // filters may append values to it, which stay valid for the whole request
 
 	// The results of admission:
+	// AnswerHeaders are added to the response to an error from Admit. AnswerBody, unless it is nil,
+	// replaces the reason's text and any error page. A failure.RouteStatus sets the status.
+	AnswerHeaders []h1.Field
+	AnswerBody    []byte
 
 	response Response // here, so that passing its address does not allocate
+}
+
+// Site is the part of a site that its filters share.
+type Site struct {
+	HTTPSPort uint16 // for redirects; 0: 443
+}
+
+// AddAnswerHeader appends to AnswerHeaders.
+func (r *Request) AddAnswerHeader(name, value string) {
+	r.AnswerHeaders = append(r.AnswerHeaders, h1.Field{Name: []byte(name), Value: []byte(value)})
 }
 
 // Find returns the request's first filter of type T, or the zero value.

@@ -323,3 +323,6 @@ func (w Quirks) NormalizePrefix(prefix string) string {
 	}
 	return strings.TrimRight(NormalizeWith(prefix, w), "/")
 }
+
+// ACMEChallenge is the prefix of ACME http-01 challenges (RFC 8555, section 8.3).
+const ACMEChallenge = "/.well-known/acme-challenge/"
