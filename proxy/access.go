@@ -15,7 +15,6 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
-	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/rfc7239"
 )
@@ -87,22 +86,6 @@ func (x *exchange) checkAccess() error { return x.checkAccessRules(x.accessRoute
 // left to the caller, and the rates of the counted routes are skipped.
 func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counted []*route) error {
 	client := x.client.Client
-	for i := numRouting; i < len(access); i++ {
-		if inherited := access[i]; deniesAccess(inherited) {
-			return failure.New(failure.RouteResponse, failure.RouteStatus(inherited.Answer))
-		}
-	}
-	anyClient := x.isExplain && client.IsUnspecified()
-	for _, r := range access {
-		if hasDeny(r) && !anyClient && (r.denied.Contains(client) || r.denied.Contains(netset.BehindNAT64(client))) {
-			return failure.New(failure.ClientDenied, nil)
-		}
-	}
-	for r := range access.inEffect(hasAllow) {
-		if !r.allowed.Contains(client) && !anyClient {
-			return failure.New(failure.ClientNotAllowed, nil)
-		}
-	}
 	if access.first(requiresClientCert) != nil &&
 		!(x.isExplain && x.listener != nil && x.listener.ClientCAs != nil) {
 		if err := x.verifyClientCert(); err != nil {

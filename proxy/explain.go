@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -381,6 +380,7 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 			}
 		}
 	}
+	all = append(all, x.explainFilters(true, forwarded)...)
 	all = append(all, explainAccess(x.accessRoutes, len(x.routes), from)...)
 	guards, _ := x.targetGuards() // admit has reported the error
 	for _, access := range guards {
@@ -445,17 +445,6 @@ func (s *site) defaultRules() matchedRoutes {
 
 // explainAccess lists the rules that checkAccessRules applies.
 func explainAccess(access matchedRoutes, numRouting int, from func(*route) string) (all []Met) {
-	for i, r := range access {
-		if i >= numRouting && deniesAccess(r) {
-			all = append(all, Met{"answer", strconv.Itoa(r.Answer), from(r)})
-		}
-		if hasDeny(r) {
-			all = append(all, Met{"deny", networksText(r.Deny), from(r)})
-		}
-	}
-	for r := range access.inEffect(hasAllow) {
-		all = append(all, Met{"allow", networksText(r.Allow), from(r)})
-	}
 	if r := access.first(requiresClientCert); r != nil {
 		all = append(all, Met{"client_cert", "demanded", from(r)})
 	}
@@ -483,16 +472,6 @@ func (x *exchange) explainHeaderRules(all []Met, key string, edits []headerRule,
 		all = append(all, Met{key, line, from})
 	}
 	return all
-}
-
-// networksText formats the first networks of a list, which may come from a large file.
-func networksText(list []netip.Prefix) string {
-	const maxShown = 32
-	text := cmp.Or(strings.Trim(fmt.Sprint(list[:min(len(list), maxShown)]), "[]"), "nobody")
-	if len(list) > maxShown {
-		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
-	}
-	return text
 }
 
 // Trace follows one member through a decision.

@@ -96,6 +96,20 @@ func (x *exchange) rewriteByTemplate() error {
 		return failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 	}
 	guards, err := x.targetGuards()
+	if err == nil && guards != nil {
+		r := x.rules
+		if r == nil {
+			x.selectRules()
+			r = x.rules
+		}
+		from := len(r.Rules)
+		for _, access := range guards {
+			r.Rules = appendRules(r.Rules, nil, access, 0)
+		}
+		r.Site = x.site.shared
+		err = r.Admit(from)
+		r.Site = nil
+	}
 	counted := slices.Collect(x.accessRoutes.inEffect(hasRate))
 	for _, access := range guards {
 		if err == nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
 	"backhand/proxy/internal/filter/redirect"
@@ -25,6 +26,15 @@ type ruleKind struct {
 var ruleKinds = []ruleKind{
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
+	}},
+	{"answer", true, inheritedRoutes, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Answer(r.Answer), deniesAccess(r.route)
+	}},
+	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Deny{Networks: access.Networks{List: r.Deny, Set: r.denied}}, r.Deny != nil
+	}},
+	{"allow", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Allow{Networks: access.Networks{List: r.Allow, Set: r.allowed}}, r.Allow != nil
 	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}

@@ -26,6 +26,16 @@ type Admitter interface {
 	Admit(r *Request) error
 }
 
+// Guard is the filter of an access rule.
+type Guard interface {
+	Admitter
+	// Identity is equal for two guards of one kind only if they admit the same requests.
+	Identity() string
+	// Outline describes the rule for the access digest, which agents compare. It must be stable
+	// across versions, and omit secrets and details that may differ between hosts.
+	Outline() string
+}
+
 // RequestEditor is a filter that changes the headers that a member receives.
 type RequestEditor interface {
 	// EditRequest edits the header lines in b[from:], from which hop-by-hop headers have already

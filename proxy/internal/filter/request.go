@@ -45,6 +45,9 @@ type Site struct {
 	HTTPSPort uint16 // for redirects; 0: 443
 }
 
+// IsAnyClient reports whether the request is hypothetical and names no client.
+func (r *Request) IsAnyClient() bool { return r.IsExplain && r.Client.Client.IsUnspecified() }
+
 // AddAnswerHeader appends to AnswerHeaders.
 func (r *Request) AddAnswerHeader(name, value string) {
 	r.AnswerHeaders = append(r.AnswerHeaders, h1.Field{Name: []byte(name), Value: []byte(value)})

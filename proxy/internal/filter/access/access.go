@@ -1,0 +1,70 @@
+// Package access has the filters that restrict access. They assume that the hypothetical request of
+// Explain has valid credentials, and they do not count it.
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/netset"
+)
+
+// Answer responds with a fixed status.
+type Answer int
+
+func (a Answer) Admit(*filter.Request) error {
+	return failure.New(failure.RouteResponse, failure.RouteStatus(a))
+}
+
+func (a Answer) Explain(e *filter.Explanation) {
+	if e.Rule.Access { // otherwise it is the route's own response
+		e.Add(a.Identity())
+	}
+}
+
+func (a Answer) Identity() string { return strconv.Itoa(int(a)) }
+func (Answer) Outline() string    { return "true" }
+
+// Networks is the list of an allow or deny rule, with its set of addresses.
+type Networks struct {
+	List []netip.Prefix
+	Set  *netset.Set
+}
+
+func (n Networks) Identity() string { sum := n.Set.Checksum(); return string(sum[:]) }
+func (n Networks) Outline() string  { return fmt.Sprint(n.Set.Checksum()) }
+
+// Explain shows only the first networks, because the list may come from a large file.
+func (n Networks) Explain(e *filter.Explanation) {
+	const maxShown = 32
+	text := cmp.Or(strings.Trim(fmt.Sprint(n.List[:min(len(n.List), maxShown)]), "[]"), "nobody")
+	if len(n.List) > maxShown {
+		text += fmt.Sprintf(" and %d more", len(n.List)-maxShown)
+	}
+	e.Add(text)
+}
+
+// Deny rejects the clients in its networks.
+type Deny struct{ Networks }
+
+func (d Deny) Admit(r *filter.Request) error {
+	if c := r.Client.Client; !r.IsAnyClient() && (d.Set.Contains(c) || d.Set.Contains(netset.BehindNAT64(c))) {
+		return failure.New(failure.ClientDenied, nil)
+	}
+	return nil
+}
+
+// Allow rejects the clients outside its networks.
+type Allow struct{ Networks }
+
+func (a Allow) Admit(r *filter.Request) error {
+	if !r.IsAnyClient() && !a.Set.Contains(r.Client.Client) {
+		return failure.New(failure.ClientNotAllowed, nil)
+	}
+	return nil
+}
