@@ -1,14 +1,11 @@
 package proxy
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"backhand/proxy/h1"
@@ -86,12 +83,6 @@ func (x *exchange) checkAccess() error { return x.checkAccessRules(x.accessRoute
 // left to the caller, and the rates of the counted routes are skipped.
 func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counted []*route) error {
 	client := x.client.Client
-	if access.first(requiresClientCert) != nil &&
-		!(x.isExplain && x.listener != nil && x.listener.ClientCAs != nil) {
-		if err := x.verifyClientCert(); err != nil {
-			return failure.New(failure.NoClientCert, err)
-		}
-	}
 	for r := range access.inEffect(hasRate) {
 		if x.isExplain || slices.Contains(counted, r) {
 			continue
@@ -108,13 +99,6 @@ func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counte
 		}
 	}
 	return nil
-}
-
-func (x *exchange) verifyClientCert() error {
-	if x.listener == nil {
-		return errNoClientCert
-	}
-	return x.connInfo.cert.verify(x.listener.ClientCAs, x.now)
 }
 
 // clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
@@ -185,53 +169,3 @@ func parseBasicAuth(line string) (name, password string, ok bool) {
 
 // CheckUsers validates the content of an htpasswd file.
 func CheckUsers(content []byte) []error { return htpasswd.Validate(content) }
-
-// clientCert is the certificate that a client presented in the TLS handshake. It is verified only
-// when a route requires it. So an unknown certificate does not block public routes, and expiry or
-// the removal of a CA also affects open connections.
-type clientCert struct {
-	chain []*x509.Certificate // leaf first
-
-	mu          sync.Mutex
-	roots       *x509.CertPool // used for the cached result
-	cacheExpiry time.Time
-	err         error
-}
-
-// certCacheTTL is how long a connection reuses a verification result.
-const certCacheTTL = time.Minute
-
-// clientCertOf returns the client's certificate, or nil. It is not inlined, because the connection
-// state would enlarge the caller's stack.
-//
-//go:noinline
-func clientCertOf(c *tls.Conn) *clientCert {
-	if chain := c.ConnectionState().PeerCertificates; len(chain) > 0 {
-		return &clientCert{chain: chain}
-	}
-	return nil
-}
-
-var errNoClientCert = errors.New("the client sent no certificate, or the listener does not request one")
-
-// verify checks that one of the roots issued the certificate to a client. c and roots may be nil.
-func (c *clientCert) verify(roots *x509.CertPool, now time.Time) error {
-	if c == nil || roots == nil {
-		return errNoClientCert
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.roots == roots && now.Before(c.cacheExpiry) {
-		return c.err
-	}
-	intermediates := x509.NewCertPool()
-	for _, cert := range c.chain[1:] {
-		intermediates.AddCert(cert)
-	}
-	_, c.err = c.chain[0].Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: intermediates, CurrentTime: now,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	})
-	c.roots, c.cacheExpiry = roots, now.Add(certCacheTTL)
-	return c.err
-}

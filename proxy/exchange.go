@@ -443,6 +443,6 @@ type connInfo struct {
 
 	proxiedTLS bool // the PROXY header reports TLS
 
-	listener string      // its name
-	cert     *clientCert // may be nil
+	listener string             // its name
+	cert     *filter.ClientCert // may be nil
 }

@@ -445,9 +445,6 @@ func (s *site) defaultRules() matchedRoutes {
 
 // explainAccess lists the rules that checkAccessRules applies.
 func explainAccess(access matchedRoutes, numRouting int, from func(*route) string) (all []Met) {
-	if r := access.first(requiresClientCert); r != nil {
-		all = append(all, Met{"client_cert", "demanded", from(r)})
-	}
 	for r := range access.inEffect(hasRate) {
 		all = append(all, Met{"rate", r.Rate.String(), from(r)})
 	}

@@ -234,8 +234,8 @@ func (x *exchange) appendPlaceholder(b []byte, p template.Part) []byte {
 			return strconv.AppendUint(b, uint64(x.connInfo.peerPort), 10)
 		}
 	case template.ClientSubject:
-		if x.verifyClientCert() == nil {
-			return appendValid(b, x.connInfo.cert.chain[0].Subject.String())
+		if cert, err := x.rules.VerifyClientCert(); err == nil {
+			return appendValid(b, cert.Subject.String())
 		}
 	case template.Host:
 		return append(b, headers.StripPort(x.host)...)

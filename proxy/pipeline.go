@@ -92,12 +92,13 @@ func (x *exchange) selectRules() {
 		Head: &x.req, Client: &x.client, Peer: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort),
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain,
-		Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
+		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
 	}
 	var buf [8]*route
 	routes := append(buf[:0], x.routes...)
 	if !x.isLocal {
 		if l := x.listener; l != nil {
+			r.ClientCAs = l.ClientCAs
 			if len(x.routes) == 0 || len(x.routes[0].Listen) == 0 { // a route for the port is exempt
 				routes = append(routes, l.httpsRules...)
 			}

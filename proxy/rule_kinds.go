@@ -36,6 +36,9 @@ var ruleKinds = []ruleKind{
 	{"allow", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Allow{Networks: access.Networks{List: r.Allow, Set: r.allowed}}, r.Allow != nil
 	}},
+	{"client_cert", true, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return access.ClientCert{}, r.ClientCert
+	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {

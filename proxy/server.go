@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/proxyprotocol"
@@ -474,7 +475,7 @@ func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	tc := tls.Server(socket.NewTLSTransport(t.socket, early, t.client, t.local), cfg)
 	err := tc.Handshake()
 	if err == nil {
-		t.nc, t.info.cert = tc, clientCertOf(tc)
+		t.nc, t.info.cert = tc, filter.ClientCertOf(tc)
 		return true
 	}
 	state := tc.ConnectionState()

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"context"
+	"crypto/x509"
 	"net/netip"
 	"time"
 
@@ -19,10 +20,12 @@ type Request struct {
 	Host      string // as received
 	Authority string // the host and port that the client used, according to trusted proxies
 	Path      *urlpath.Path
-	Query     string    // without the question mark
-	Time      time.Time // of arrival
-	IsExplain bool      // the request is hypothetical
-	Site      *Site     // available only in Admit
+	Query     string         // without the question mark
+	Time      time.Time      // of arrival
+	IsExplain bool           // the request is hypothetical
+	Cert      *ClientCert    // may be nil
+	ClientCAs *x509.CertPool // of the listener; may be nil
+	Site      *Site          // available only in Admit
 
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.

@@ -68,3 +68,17 @@ func (a Allow) Admit(r *filter.Request) error {
 	}
 	return nil
 }
+
+// ClientCert requires a certificate from one of the listener's CAs.
+type ClientCert struct{}
+
+func (ClientCert) Admit(r *filter.Request) error {
+	if _, err := r.VerifyClientCert(); err != nil && !(r.IsExplain && r.ClientCAs != nil) {
+		return failure.New(failure.NoClientCert, err)
+	}
+	return nil
+}
+
+func (ClientCert) Explain(e *filter.Explanation) { e.Add("demanded") }
+func (ClientCert) Identity() string              { return "" }
+func (ClientCert) Outline() string               { return "true" }
