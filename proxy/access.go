@@ -10,35 +10,26 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
 	"backhand/proxy/internal/rate"
-	"backhand/proxy/internal/rfc7239"
 )
 
-// accessState holds a site's rate limiters and password files. It survives a reload, which
-// therefore neither resets rate limits nor rehashes passwords.
-type accessState struct {
-	limiters      []*rate.Limiter           // by route index; nil for a route without a rate
-	proxyDetector *rate.ProxyDetector       // finds an undeclared proxy among limited clients
-	users         map[string]*htpasswd.File // by path
-	hashSlots     *htpasswd.HashLimiter
-}
-
-// newAccessState returns the state for s. old is the previous site, or nil.
-func newAccessState(s *Site, old *site, now time.Time) accessState {
+// newFilterSite returns the state of the filters of s. old is the previous site, or nil.
+func newFilterSite(s *Site, old *site, now time.Time) *filter.Site {
 	if old == nil {
-		old = &site{access: accessState{hashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
+		old = &site{shared: &filter.Site{HashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}
-	g := accessState{proxyDetector: &rate.ProxyDetector{}, users: map[string]*htpasswd.File{}, hashSlots: old.access.hashSlots}
+	g := &filter.Site{HTTPSPort: s.HTTPSPort, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
 	open := func(path string) {
-		switch f := old.access.users[path]; {
-		case path == "" || g.users[path] != nil:
+		switch f := old.shared.Users[path]; {
+		case path == "" || g.Users[path] != nil:
 		case f != nil:
 			f.Reload(now)
-			g.users[path] = f
+			g.Users[path] = f
 		default:
-			g.users[path] = htpasswd.Open(path, g.hashSlots, now)
+			g.Users[path] = htpasswd.Open(path, g.HashSlots, now)
 		}
 	}
 	open(s.StatusUsers)
@@ -48,16 +39,16 @@ func newAccessState(s *Site, old *site, now time.Time) accessState {
 	}
 	oldLimiters := map[limiterKey]*rate.Limiter{}
 	for i, r := range slices.Backward(old.Routes.list()) {
-		oldLimiters[limiterKey{r.label, r.Rate}] = old.access.limiters[i]
+		oldLimiters[limiterKey{r.label, r.Rate}] = old.shared.Limiters[i]
 	}
-	g.limiters = make([]*rate.Limiter, len(s.Routes.list()))
+	g.Limiters = make([]*rate.Limiter, len(s.Routes.list()))
 	for i, r := range s.Routes.list() {
 		open(r.Users)
-		if !hasRate(r) {
+		if r.Rate.Requests == 0 {
 			continue
 		}
-		if g.limiters[i] = oldLimiters[limiterKey{r.label, r.Rate}]; g.limiters[i] == nil {
-			g.limiters[i] = rate.New(r.Rate.interval(), r.Rate.burst(), now)
+		if g.Limiters[i] = oldLimiters[limiterKey{r.label, r.Rate}]; g.Limiters[i] == nil {
+			g.Limiters[i] = rate.New(r.Rate.interval(), r.Rate.burst(), now)
 		}
 	}
 	return g
@@ -82,32 +73,12 @@ func (x *exchange) checkAccess() error { return x.checkAccessRules(x.accessRoute
 // checkAccessRules applies the rules in access. The responses of its first numRouting routes are
 // left to the caller, and the rates of the counted routes are skipped.
 func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counted []*route) error {
-	client := x.client.Client
-	for r := range access.inEffect(hasRate) {
-		if x.isExplain || slices.Contains(counted, r) {
-			continue
-		}
-		g := &x.site.access
-		g.proxyDetector.Sample(client, x.clientIsProxy(), x.now)
-		if wait := g.limiters[r.index].Take(client, x.now); wait > 0 {
-			return failure.New(failure.RateLimited, failure.RetryAfter(wait))
-		}
-	}
 	for r := range access.inEffect(hasUsers) {
 		if err := x.checkPassword(r.Users); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
-func (x *exchange) clientIsProxy() bool {
-	if len(x.client.ForwardedFor) == 0 {
-		return !x.client.PeerTrusted && x.req.Has(h1.XForwardedFor)
-	}
-	first, ok := rfc7239.ParseNode(x.client.ForwardedFor[0])
-	return ok && first != x.client.Client
 }
 
 // checkStatusAccess guards the status page. Clients outside StatusAllow cannot guess passwords.
@@ -140,7 +111,7 @@ func (x *exchange) checkPassword(file string) error {
 	if !one || !ok {
 		return failure.New(failure.NoPassword, nil)
 	}
-	err := x.site.access.users[file].Check(name, password, uint64(rate.KeyOf(x.client.Client)), x.now)
+	err := x.site.shared.Users[file].Check(name, password, uint64(rate.KeyOf(x.client.Client)), x.now)
 	x.updateNow()
 	switch {
 	case errors.Is(err, htpasswd.ErrBusy):

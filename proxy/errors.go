@@ -6,7 +6,6 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
-	"strconv"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -111,9 +110,6 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 			yield("Retry-After", "1")
 		case failure.BadMethod, failure.ServerOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
-		case failure.RateLimited:
-			delay, _ := errors.AsType[failure.RetryAfter](x.outcome.Err)
-			yield("Retry-After", strconv.Itoa(delay.Seconds()))
 		case failure.NoPassword, failure.WrongPassword:
 			yield("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 		case failure.RedirectToMember, failure.RouteRedirect:

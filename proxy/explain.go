@@ -445,9 +445,6 @@ func (s *site) defaultRules() matchedRoutes {
 
 // explainAccess lists the rules that checkAccessRules applies.
 func explainAccess(access matchedRoutes, numRouting int, from func(*route) string) (all []Met) {
-	for r := range access.inEffect(hasRate) {
-		all = append(all, Met{"rate", r.Rate.String(), from(r)})
-	}
 	for r := range access.inEffect(hasUsers) {
 		all = append(all, Met{"users", r.Users, from(r)})
 	}

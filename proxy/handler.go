@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
@@ -126,8 +125,7 @@ func New(cfg Config, s *Site) *Handler {
 // are kept if their settings are unchanged.
 func (h *Handler) SetSite(s *Site) {
 	next := newSite(s)
-	next.access = newAccessState(s, h.site.Load(), h.cfg.Now())
-	next.shared = &filter.Site{HTTPSPort: s.HTTPSPort}
+	next.shared = newFilterSite(s, h.site.Load(), h.cfg.Now())
 	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
 }
 
@@ -208,15 +206,15 @@ func FindingKinds() []string {
 
 // Findings returns the current findings.
 func (h *Handler) Findings() (out []Finding) {
-	g, now := &h.site.Load().access, h.cfg.Now()
-	if addr, since, ok := g.proxyDetector.Detected(now); ok {
+	g, now := h.site.Load().shared, h.cfg.Now()
+	if addr, since, ok := g.ProxyDetector.Detected(now); ok {
 		problem := fmt.Sprintf("most rate-limited requests come from %v, which sends X-Forwarded-For, "+
 			"so all of its clients share one limit", addr)
 		const remedy = "if it is your proxy, add it to proxy.trusted_proxies"
 		out = append(out, newFinding(findingRate, problem, remedy, since))
 	}
-	for _, path := range slices.Sorted(maps.Keys(g.users)) {
-		if err := g.users[path].Err(now); err != nil {
+	for _, path := range slices.Sorted(maps.Keys(g.Users)) {
+		if err := g.Users[path].Err(now); err != nil {
 			problem := fmt.Sprintf("users in %s cannot log in: %v", path, err)
 			out = append(out, newFinding(findingUsers, problem, "fix the password file", time.Time{}))
 		}

@@ -39,6 +39,9 @@ var ruleKinds = []ruleKind{
 	{"client_cert", true, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return access.ClientCert{}, r.ClientCert
 	}},
+	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Rate{Route: r.index, Text: r.Rate.String()}, r.Rate.Requests > 0
+	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {

@@ -108,7 +108,6 @@ type site struct {
 
 	listeners []listener
 	rules     matchedRoutes // see outerRules
-	access    accessState
 	shared    *filter.Site
 
 	hasHedges bool // some route enables hedging

@@ -8,6 +8,8 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/htpasswd"
+	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -43,9 +45,14 @@ type Request struct {
 	response Response // here, so that passing its address does not allocate
 }
 
-// Site is the part of a site that its filters share.
+// Site holds the state that a site's filters share. The limiters and files survive a reload, which
+// therefore neither resets rate limits nor rehashes passwords.
 type Site struct {
-	HTTPSPort uint16 // for redirects; 0: 443
+	HTTPSPort     uint16                    // for redirects; 0: 443
+	Limiters      []*rate.Limiter           // by route index; nil for a route without a rate
+	ProxyDetector rate.ProxyDetector        // finds an undeclared proxy among limited clients
+	Users         map[string]*htpasswd.File // by path
+	HashSlots     *htpasswd.HashLimiter
 }
 
 // IsAnyClient reports whether the request is hypothetical and names no client.
