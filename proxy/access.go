@@ -1,14 +1,10 @@
 package proxy
 
 import (
-	"encoding/base64"
-	"errors"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
@@ -66,21 +62,6 @@ func deniesAccess(r *route) bool {
 	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
 }
 
-// checkAccess applies the access rules. The rate limit precedes the password check, to bound
-// guessing. Explain's requests are not counted, and are assumed to have valid credentials.
-func (x *exchange) checkAccess() error { return x.checkAccessRules(x.accessRoutes, len(x.routes), nil) }
-
-// checkAccessRules applies the rules in access. The responses of its first numRouting routes are
-// left to the caller, and the rates of the counted routes are skipped.
-func (x *exchange) checkAccessRules(access matchedRoutes, numRouting int, counted []*route) error {
-	for r := range access.inEffect(hasUsers) {
-		if err := x.checkPassword(r.Users); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // checkStatusAccess guards the status page. Clients outside StatusAllow cannot guess passwords.
 func (x *exchange) checkStatusAccess() error {
 	// The page checks X-Forwarded-For itself.
@@ -92,50 +73,8 @@ func (x *exchange) checkStatusAccess() error {
 		!(headers.ContainsAddr(allow, x.connInfo.peer) && headers.ContainsAddr(allow, x.client.Client)) {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}
-	if x.site.StatusUsers == "" {
-		return nil
-	}
-	return x.checkPassword(x.site.StatusUsers)
-}
-
-// checkPassword checks basic authentication (RFC 7617) against an htpasswd file. It needs HTTPS.
-func (x *exchange) checkPassword(file string) error {
-	if x.client.Proto != "https" {
-		return failure.New(failure.PasswordNeedsHTTPS, nil)
-	}
-	if x.isExplain {
-		return nil
-	}
-	line, one := headers.Single(&x.req.Section, h1.Authorization)
-	name, password, ok := parseBasicAuth(headers.UnsafeString(line))
-	if !one || !ok {
-		return failure.New(failure.NoPassword, nil)
-	}
-	err := x.site.shared.Users[file].Check(name, password, uint64(rate.KeyOf(x.client.Client)), x.now)
-	x.updateNow()
-	switch {
-	case errors.Is(err, htpasswd.ErrBusy):
-		return failure.New(failure.PasswordChecksBusy, err)
-	case err != nil:
-		return failure.New(failure.WrongPassword, err)
-	}
-	x.outcome.User = strings.Clone(name) // do not retain the password, which shares its memory
-	for i := range x.req.Fields {
-		if f := &x.req.Fields[i]; f.ID == h1.Authorization {
-			f.Named = true // not forwarded
-		}
-	}
-	return nil
-}
-
-func parseBasicAuth(line string) (name, password string, ok bool) {
-	scheme, rest, _ := strings.Cut(line, " ")
-	if !strings.EqualFold(scheme, "Basic") {
-		return "", "", false
-	}
-	both, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(rest), "="))
-	name, password, ok = strings.Cut(headers.UnsafeString(both), ":")
-	return name, password, ok && err == nil
+	x.accessRoutes = x.site.statusRules
+	return x.applyRules()
 }
 
 // CheckUsers validates the content of an htpasswd file.

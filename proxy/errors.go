@@ -110,8 +110,6 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 			yield("Retry-After", "1")
 		case failure.BadMethod, failure.ServerOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
-		case failure.NoPassword, failure.WrongPassword:
-			yield("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 		case failure.RedirectToMember, failure.RouteRedirect:
 			_ = x.location == "" || yield("Location", x.location)
 		case failure.GRPCDeadline:

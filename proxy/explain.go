@@ -358,10 +358,7 @@ func (s *site) listenerForQuestion(q *Question) (found Listener) {
 // explainRules lists the request's rules in order. forwarded adds those that apply when proxying.
 func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	if x.isLocal {
-		if x.site.StatusUsers != "" {
-			all = append(all, Met{"users", x.site.StatusUsers, "status"})
-		}
-		return all
+		return x.explainFilters(true, false)
 	}
 	from := func(r *route) string {
 		if r == nil {
@@ -381,15 +378,6 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 		}
 	}
 	all = append(all, x.explainFilters(true, forwarded)...)
-	all = append(all, explainAccess(x.accessRoutes, len(x.routes), from)...)
-	guards, _ := x.targetGuards() // admit has reported the error
-	for _, access := range guards {
-		for _, m := range explainAccess(access, 0, from) {
-			if later := (Met{m.Key, m.Value, m.From + ", for the rewritten path"}); !slices.Contains(all, m) && !slices.Contains(all, later) {
-				all = append(all, later)
-			}
-		}
-	}
 	if forwarded {
 		all = append(all,
 			Met{"max_body", filter.SizeText(x.maxBody()), from(x.routes.narrowest(hasMaxBody))},
@@ -441,14 +429,6 @@ func (s *site) defaultRules() matchedRoutes {
 	return outerRules("proxy", Route{Rules: Rules{
 		Responses: &ResponseRules{CompressTypes: compression.DefaultTypes, CompressMinSize: compression.DefaultMinSize},
 	}})
-}
-
-// explainAccess lists the rules that checkAccessRules applies.
-func explainAccess(access matchedRoutes, numRouting int, from func(*route) string) (all []Met) {
-	for r := range access.inEffect(hasUsers) {
-		all = append(all, Met{"users", r.Users, from(r)})
-	}
-	return all
 }
 
 // explainHeaderRules appends header rules, and removes the earlier ones that they override.

@@ -118,6 +118,7 @@ func (x *exchange) applyRules() error {
 	r := x.rules
 	r.Site = x.site.shared
 	err := r.Admit(0)
+	x.outcome.User = r.User
 	if err == nil {
 		err = x.applyRemainingRules()
 	}

@@ -108,14 +108,7 @@ func (x *exchange) rewriteByTemplate() error {
 		}
 		r.Site = x.site.shared
 		err = r.Admit(from)
-		r.Site = nil
-	}
-	counted := slices.Collect(x.accessRoutes.inEffect(hasRate))
-	for _, access := range guards {
-		if err == nil {
-			err = x.checkAccessRules(access, 0, counted)
-		}
-		counted = slices.AppendSeq(counted, access.inEffect(hasRate))
+		r.Site, x.outcome.User = nil, r.User
 	}
 	return err
 }

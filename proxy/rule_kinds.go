@@ -42,6 +42,10 @@ var ruleKinds = []ruleKind{
 	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Rate{Route: r.index, Text: r.Rate.String()}, r.Rate.Requests > 0
 	}},
+	// The rate limit precedes the password check, to bound guessing.
+	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Users(r.Users), r.Users != ""
+	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {

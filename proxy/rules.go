@@ -153,9 +153,6 @@ func (x *exchange) applyRemainingRules() error {
 	if r := x.routes.narrowest(hasResponseHead); r != nil {
 		x.routeLimits.ResponseHeaderTimeout = r.ResponseHead
 	}
-	if err := x.checkAccess(); err != nil {
-		return err
-	}
 	switch r := x.routes.terminal(); {
 	case r == nil || r.Farm != "":
 		x.prepareRequestRules()

@@ -304,16 +304,11 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 	}
 }
 
-func FuzzRouteLimitsAndCredentials(f *testing.F) {
+func FuzzRouteLimits(f *testing.F) {
 	f.Add("-1,60000,later")
-	f.Add("basic YTpiOmM=")
 	f.Fuzz(func(t *testing.T, s string) {
 		if got, ok := hop.ParseRouteLimits(s); ok && got.ResponseHeaderTimeout < 0 {
 			t.Errorf("%q is %v", s, got)
-		}
-		name, password, ok := (&http.Request{Header: http.Header{"Authorization": {s}}}).BasicAuth()
-		if n, p, _ := parseBasicAuth(s); ok && !strings.ContainsAny(s, "\r\n") && (n != name || p != password) {
-			t.Errorf("%q is %q and %q, and to net/http %q and %q", s, n, p, name, password)
 		}
 	})
 }

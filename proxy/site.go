@@ -106,9 +106,10 @@ type site struct {
 	// the number of routes, so that a long request does not keep that in memory after a reload.
 	routed *site
 
-	listeners []listener
-	rules     matchedRoutes // see outerRules
-	shared    *filter.Site
+	listeners   []listener
+	rules       matchedRoutes // see outerRules
+	statusRules matchedRoutes // likewise, for the status page
+	shared      *filter.Site
 
 	hasHedges bool // some route enables hedging
 
@@ -139,6 +140,7 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 func newSite(s *Site) *site {
 	st := &site{Site: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
 	st.rules = outerRules("proxy", Route{Rules: Rules{Responses: s.Responses}})
+	st.statusRules = outerRules("status", Route{Rules: Rules{Users: s.StatusUsers}})
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)
 	st.BufferTotal = cmp.Or(s.BufferTotal, DefaultBufferTotal)

@@ -41,6 +41,7 @@ type Request struct {
 	// replaces the reason's text and any error page. A failure.RouteStatus sets the status.
 	AnswerHeaders []h1.Field
 	AnswerBody    []byte
+	User          string // the authenticated user, for the log and {user}
 
 	response Response // here, so that passing its address does not allocate
 }
