@@ -33,15 +33,6 @@ const (
 
 func hasBuffer(r *route) bool { return r.Buffer != "" }
 
-// shouldBuffer reports whether the route buffers the given direction of this request.
-func (x *exchange) shouldBuffer(direction Buffering) bool {
-	if !x.hasRules {
-		return false
-	}
-	r := x.routes.narrowest(hasBuffer)
-	return r != nil && (r.Buffer == BufferBoth || r.Buffer == direction) && !x.isDuplex()
-}
-
 // isDuplex reports whether the client may wait for the response before it completes the request.
 func (x *exchange) isDuplex() bool { return x.isGRPC() || x.requestedUpgrade() != "" }
 
@@ -115,7 +106,7 @@ func (p *bodyPump) sendSpooled() error {
 // been read completely.
 func (x *exchange) shouldBufferResponse() bool {
 	b := &x.at.body
-	return x.shouldBuffer(BufferResponse) && !b.done() && !mustStream(&x.res.Section) &&
+	return x.buffersResponse && !b.done() && !mustStream(&x.res.Section) &&
 		(b.framing != h1.FramingLength || b.remaining > int64(len(x.at.conn.Data())))
 }
 

@@ -64,6 +64,8 @@ type requestState struct {
 	isLocal          bool
 	isHTTP2          bool
 	hasRules         bool // the matched routes have rules
+	buffersRequest   bool
+	buffersResponse  bool
 	countedInFlight  bool
 	holdsRetryBudget bool
 	memberCrashed    bool // see detectMemberCrash

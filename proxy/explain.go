@@ -378,13 +378,12 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 		}
 	}
 	all = append(all, x.explainFilters(true, forwarded)...)
+	others := x.explainFilters(false, forwarded)
+	numLimits := len(slices.DeleteFunc(slices.Clone(others), func(m Met) bool {
+		return m.Key != "max_body" && m.Key != "response_head" && m.Key != "buffer"
+	}))
+	all = append(all, others[:numLimits]...)
 	if forwarded {
-		all = append(all,
-			Met{"max_body", filter.SizeText(x.maxBody()), from(x.routes.narrowest(hasMaxBody))},
-			Met{"response_head", x.responseHeaderTimeout().String(), from(x.routes.narrowest(hasResponseHead))})
-		if r := x.routes.narrowest(hasBuffer); r != nil {
-			all = append(all, Met{"buffer", string(r.Buffer), from(r)})
-		}
 		for _, r := range slices.Backward(x.routes) {
 			all = x.explainHeaderRules(all, "request_headers", r.requestRules, from(r))
 		}
@@ -395,7 +394,7 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	for _, r := range slices.Backward(x.routes) {
 		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
 	}
-	all = append(all, x.explainFilters(false, forwarded)...)
+	all = append(all, others[numLimits:]...)
 	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
 		at := len(all)
 		if i := slices.IndexFunc(all, func(m Met) bool { return m.Key == "compress" }); i >= 0 {
@@ -427,6 +426,7 @@ func (x *exchange) explainFilters(access, forwarded bool) (all []Met) {
 // defaultRules returns the values that apply without a rule, so that Explain lists them too.
 func (s *site) defaultRules() matchedRoutes {
 	return outerRules("proxy", Route{Rules: Rules{
+		MaxBody: cmp.Or(s.MaxBody, -1), ResponseHead: s.ResponseHead,
 		Responses: &ResponseRules{CompressTypes: compression.DefaultTypes, CompressMinSize: compression.DefaultMinSize},
 	}})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/hop"
 )
 
 // combination says whose rules of one kind apply if several matching routes have one.
@@ -121,6 +122,10 @@ func (x *exchange) applyRules() error {
 	x.outcome.User = r.User
 	if err == nil {
 		err = x.applyRemainingRules()
+	}
+	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
+	if b := Buffering(r.Buffer); b != "" && !x.isDuplex() {
+		x.buffersRequest, x.buffersResponse = b == BufferBoth || b == BufferRequest, b == BufferBoth || b == BufferResponse
 	}
 	r.Site = nil  // it grows with the routes; see site.routed
 	x.updateNow() // a filter may have blocked

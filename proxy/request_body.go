@@ -57,7 +57,7 @@ func (b *requestBody) prefetch() error {
 	switch {
 	case b.isEmpty:
 		return nil
-	case x.shouldBuffer(BufferRequest) && x.req.Length <= x.site.BufferMax && !mustStream(&x.req.Section):
+	case x.buffersRequest && x.req.Length <= x.site.BufferMax && !mustStream(&x.req.Section):
 		return b.readAll()
 	case !b.clientSending:
 		return nil

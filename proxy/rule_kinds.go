@@ -7,6 +7,7 @@ import (
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
+	"backhand/proxy/internal/filter/limit"
 	"backhand/proxy/internal/filter/redirect"
 )
 
@@ -45,6 +46,15 @@ var ruleKinds = []ruleKind{
 	// The rate limit precedes the password check, to bound guessing.
 	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Users(r.Users), r.Users != ""
+	}},
+	{"max_body", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return limit.MaxBody(r.MaxBody), r.MaxBody != 0
+	}},
+	{"response_head", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return limit.ResponseHead(r.ResponseHead), r.ResponseHead != 0
+	}},
+	{"buffer", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return limit.Buffer(r.Buffer), r.Buffer != ""
 	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}

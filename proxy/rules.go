@@ -147,12 +147,6 @@ func (x *exchange) applyRemainingRules() error {
 	if !x.hasRules {
 		return nil
 	}
-	if r := x.routes.narrowest(hasMaxBody); r != nil {
-		x.routeLimits.MaxBody = r.MaxBody
-	}
-	if r := x.routes.narrowest(hasResponseHead); r != nil {
-		x.routeLimits.ResponseHeaderTimeout = r.ResponseHead
-	}
 	switch r := x.routes.terminal(); {
 	case r == nil || r.Farm != "":
 		x.prepareRequestRules()

@@ -41,7 +41,10 @@ type Request struct {
 	// replaces the reason's text and any error page. A failure.RouteStatus sets the status.
 	AnswerHeaders []h1.Field
 	AnswerBody    []byte
-	User          string // the authenticated user, for the log and {user}
+	User          string        // the authenticated user, for the log and {user}
+	MaxBody       int64         // 0: the site's
+	ResponseHead  time.Duration // likewise
+	Buffer        string        // a proxy.Buffering
 
 	response Response // here, so that passing its address does not allocate
 }
