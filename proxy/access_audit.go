@@ -251,7 +251,7 @@ func settingsOf(k auditKind, r *route) (names []string) {
 	for name, isSet := range map[string]bool{
 		"redirect": r.Redirect != "", "answer": r.Answer != 0 && r.Redirect == "",
 		"max_body": hasMaxBody(r), "response_head": hasResponseHead(r), "buffer": hasBuffer(r),
-		"request_headers": len(r.requestRules) > 0, "response_headers": len(r.responseRules) > 0,
+		"request_headers": len(r.RequestFields) > 0, "response_headers": len(r.ResponseFields) > 0,
 		"error_pages": responses.ErrorPages != nil, "intercept_errors": responses.InterceptErrors != nil,
 		"compress": responses.Compress != nil, "compress_types": responses.CompressTypes != nil,
 		"compress_min_size": responses.CompressMinSize != 0,

@@ -36,10 +36,8 @@ type exchange struct {
 	hopTargetBuf  []byte // see hopTarget
 	rewriteBuf    []byte // see rewritePath
 	memberPathBuf []byte // see pathForMember
-	expandBuf     []byte // see expandValue
 
 	routesBuf    [4]*route         // backs routes
-	idBuf        [32]byte          // see requestID
 	conditionReq *conditionRequest // nil until a route needs it
 
 	rulesBuf    filter.Request // backs rules; selectRules resets it
@@ -126,7 +124,6 @@ func (h *Handler) newExchange() *exchange {
 func (x *exchange) reset() {
 	x.requestState, x.timeouts = requestState{}, timeoutState{}
 	x.at.attemptState = attemptState{}
-	x.expandBuf = x.expandBuf[:0]
 	x.req.Reset()
 }
 
@@ -337,6 +334,9 @@ func (x *exchange) end() {
 	o.Reason = x.reason.Label()
 	if x.reason == failure.MalformedHead {
 		o.Reason = failure.MalformedLabel(o.Err)
+	}
+	if x.rules != nil {
+		o.User, o.ID = x.rules.User, x.rules.ID
 	}
 	if x.routingCookies != nil {
 		o.Cookies = x.routingCookies.results()

@@ -355,70 +355,42 @@ func (s *site) listenerForQuestion(q *Question) (found Listener) {
 	return found
 }
 
-// explainRules lists the request's rules in order. forwarded adds those that apply when proxying.
+// explainRules lists the request's conditions, its access rules and its other rules. forwarded adds
+// those that apply when proxying.
 func (x *exchange) explainRules(forwarded bool) (all []Met) {
-	if x.isLocal {
-		return x.explainFilters(true, false)
-	}
-	from := func(r *route) string {
-		if r == nil {
-			return "proxy"
-		}
-		return "route " + r.label
-	}
 	for _, r := range x.routes {
+		from := "route " + r.label
 		for _, m := range []Met{
-			{"host_regex", r.HostRegex, from(r)},
-			{"path_regex", r.PathRegex, from(r)},
-			{"when", strings.Join(strings.Fields(r.ownCondition), " "), from(r)},
+			{"host_regex", r.HostRegex, from},
+			{"path_regex", r.PathRegex, from},
+			{"when", strings.Join(strings.Fields(r.ownCondition), " "), from},
 		} {
 			if m.Value != "" {
 				all = append(all, m)
 			}
 		}
 	}
-	all = append(all, x.explainFilters(true, forwarded)...)
-	others := x.explainFilters(false, forwarded)
-	numLimits := len(slices.DeleteFunc(slices.Clone(others), func(m Met) bool {
-		return m.Key != "max_body" && m.Key != "response_head" && m.Key != "buffer"
-	}))
-	all = append(all, others[:numLimits]...)
-	if forwarded {
-		for _, r := range slices.Backward(x.routes) {
-			all = x.explainHeaderRules(all, "request_headers", r.requestRules, from(r))
-		}
-	}
-	if x.listener != nil {
-		all = x.explainHeaderRules(all, "response_headers", x.listener.responseRules, "listen")
-	}
-	for _, r := range slices.Backward(x.routes) {
-		all = x.explainHeaderRules(all, "response_headers", r.responseRules, from(r))
-	}
-	all = append(all, others[numLimits:]...)
-	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
-		at := len(all)
-		if i := slices.IndexFunc(all, func(m Met) bool { return m.Key == "compress" }); i >= 0 {
-			at = i // the page from a fallback URL is compressed too
-		}
-		all = slices.Insert(all, at, Met{"forward_status", strconv.Itoa(status), "farm " + x.outcome.Farm})
-	}
-	return all
-}
-
-// explainFilters lists either the request's access rules or its other rules.
-func (x *exchange) explainFilters(access, forwarded bool) (all []Met) {
 	terminal := x.routes.terminal()
 	e := filter.Explanation{Request: x.rules, Forwarded: forwarded, ToMember: terminal == nil || terminal.Farm != ""}
-	for i, rule := range x.rules.Rules {
-		if e.Rule = rule; i >= x.numOwnRules {
-			e.Rule = &filter.Rule{Setting: rule.Setting, From: rule.From + ", for the rewritten path", Access: true}
-		}
-		if rule.Access == access {
-			rule.Explain(&e)
+	for _, access := range []bool{true, false} {
+		for i, rule := range x.rules.Rules {
+			if e.Rule = rule; i >= x.numOwnRules {
+				e.Rule = &filter.Rule{Setting: rule.Setting, From: rule.From + ", for the rewritten path", Access: true}
+			}
+			if rule.Access == access {
+				rule.Explain(&e)
+			}
 		}
 	}
 	for _, line := range e.Lines {
 		all = append(all, Met(line))
+	}
+	if status := x.site.ForwardStatus[x.outcome.Farm]; status != 0 {
+		at := slices.IndexFunc(all, func(m Met) bool { return m.Key == "compress" }) // which applies to its page
+		if at < 0 {
+			at = len(all)
+		}
+		all = slices.Insert(all, at, Met{"forward_status", strconv.Itoa(status), "farm " + x.outcome.Farm})
 	}
 	return all
 }
@@ -429,23 +401,6 @@ func (s *site) defaultRules() matchedRoutes {
 		MaxBody: cmp.Or(s.MaxBody, -1), ResponseHead: s.ResponseHead,
 		Responses: &ResponseRules{CompressTypes: compression.DefaultTypes, CompressMinSize: compression.DefaultMinSize},
 	}})
-}
-
-// explainHeaderRules appends header rules, and removes the earlier ones that they override.
-func (x *exchange) explainHeaderRules(all []Met, key string, edits []headerRule, from string) []Met {
-	for _, e := range edits {
-		line := e.Name + ": " + cmp.Or(string(x.expandValue(e.value, nil)), "(removed)")
-		if e.Add {
-			line = "+" + line
-		} else if !e.usesOldValue {
-			all = slices.DeleteFunc(all, func(m Met) bool {
-				name, _, _ := strings.Cut(strings.TrimPrefix(m.Value, "+"), ":")
-				return m.Key == key && headers.SameName([]byte(name), e.lowerName)
-			})
-		}
-		all = append(all, Met{key, line, from})
-	}
-	return all
 }
 
 // Trace follows one member through a decision.

@@ -99,7 +99,7 @@ func (x *exchange) selectRules() {
 	routes := append(buf[:0], x.routes...)
 	if !x.isLocal {
 		if l := x.listener; l != nil {
-			r.ClientCAs = l.ClientCAs
+			r.ClientCAs, routes = l.ClientCAs, append(routes, l.headerRules...)
 			if len(x.routes) == 0 || len(x.routes[0].Listen) == 0 { // a route for the port is exempt
 				routes = append(routes, l.httpsRules...)
 			}
@@ -119,7 +119,7 @@ func (x *exchange) applyRules() error {
 	r := x.rules
 	r.Site = x.site.shared
 	err := r.Admit(0)
-	x.outcome.User = r.User
+	x.hostOverride = r.UpstreamHost
 	if err == nil {
 		err = x.applyRemainingRules()
 	}

@@ -9,6 +9,8 @@ import (
 	"backhand/proxy/internal/redirectloop"
 )
 
+var locationHeaderName = []byte("Location")
+
 // watchForRedirectLoop shows the response in x.res to the loop detector. Its URLs must have been
 // rewritten, and the agent's own session cookie not added yet.
 func (x *exchange) watchForRedirectLoop() {
@@ -20,7 +22,7 @@ func (x *exchange) watchForRedirectLoop() {
 	case x.status/100 != 3 || x.status == 304 ||
 		!redirectloop.PointsToSelf(&x.req, x.res, site.Scheme, x.clientAuthority()):
 		x.h.redirectLoops.RecordResponse(site, headers.UnsafeString(x.req.Path), x.status)
-	case redirectloop.MayProgress(&x.req, x.res), x.overridesResponseHeader([]byte("Location")),
+	case redirectloop.MayProgress(&x.req, x.res), x.rules.Overrides(locationHeaderName, true),
 		!x.client.PeerTrusted && redirectloop.MayOverrideURL(&x.req):
 		// The redirect is evidence neither of an outage nor of health.
 	default:

@@ -482,7 +482,7 @@ func (x *exchange) requestTrailers(yield func(*h1.Field) bool) {
 	list := x.downstream.trailers()
 	for i := range list {
 		if f := &list[i]; headers.PassesInTrailers(f) && !headers.ListContains(options, f.Name) &&
-			!x.overridesRequestHeader(f.Name) &&
+			!x.rules.Overrides(f.Name, false) &&
 			!x.site.isClientIPHeader(f.Name) && !yield(f) {
 			return
 		}

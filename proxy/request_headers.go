@@ -48,9 +48,6 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	if !hasPort {
 		b = h1.AppendField(b, "X-Forwarded-Port", headers.PortOrDefault(x.requestedHost(), x.client.Proto))
 	}
-	if x.hasRules {
-		b = x.applyRequestRules(b, headerStart)
-	}
 	if x.rules != nil {
 		b = x.rules.EditRequest(at.memberName(), b, headerStart)
 	}

@@ -251,7 +251,7 @@ func (x *exchange) responseTrailers() []h1.Field {
 	n := 0
 	for i := range list {
 		if headers.PassesInTrailers(&list[i]) && !headers.ListContains(x.resConnOptions, list[i].Name) &&
-			!x.overridesResponseHeader(list[i].Name) {
+			!x.rules.Overrides(list[i].Name, true) {
 			list[n] = list[i]
 			n++
 		}

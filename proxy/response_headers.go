@@ -32,9 +32,6 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	if page != nil {
 		page.SetHeaders(x.res)
 	}
-	if x.hasRules || x.listener != nil && !x.isLocal {
-		via = x.applyResponseRules(via)
-	}
 	body, framing, length := filter.Body(&x.clientBody), x.res.Framing, x.res.Length
 	if x.rules != nil {
 		via, body = x.rules.EditResponse(filter.Response{

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"net"
 	"strings"
 
@@ -59,6 +60,9 @@ func (x *exchange) upstreamPath() string {
 	}
 	return x.path.Raw
 }
+
+// upstreamHost returns the Host header for members, or "" if there is none.
+func (x *exchange) upstreamHost() string { return cmp.Or(x.hostOverride, x.host) }
 
 // upstreamQuery returns the query for members, with its question mark.
 func (x *exchange) upstreamQuery() []byte {

@@ -89,16 +89,15 @@ type route struct {
 
 	index int // in the configured order
 	// In the order of precedence, apart from port and host.
-	rank                        int
-	isTerminal                  bool            // it has a farm, a redirect or a fixed response
-	isDenyRule                  bool            // rejects by Files or When; precedes longer paths
-	hasRules                    bool            // it does more than name a farm
-	when                        *when.Condition // nil: always
-	ownCondition                string          // When without the regular expressions
-	template                    *rewrite.Target // To or Redirect if it uses them; else nil
-	redirectTarget              *redirectTarget // may be nil
-	requestRules, responseRules []headerRule
-	rules                       []*filter.Rule // by index in ruleKinds; nil for a kind that it lacks
+	rank           int
+	isTerminal     bool            // it has a farm, a redirect or a fixed response
+	isDenyRule     bool            // rejects by Files or When; precedes longer paths
+	hasRules       bool            // it does more than name a farm
+	when           *when.Condition // nil: always
+	ownCondition   string          // When without the regular expressions
+	template       *rewrite.Target // To or Redirect if it uses them; else nil
+	redirectTarget *redirectTarget // may be nil
+	rules          []*filter.Rule  // by index in ruleKinds; nil for a kind that it lacks
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
@@ -201,11 +200,7 @@ func (r *route) compileRules() []error {
 	r.isTerminal = respondsItself || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
 	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || !r.isTerminal && r.Name != ""
-	var errsRequest, errsResponse []error
-	r.requestRules, errsRequest = newHeaderRules(r.RequestFields, false)
-	r.responseRules, errsResponse = newHeaderRules(r.ResponseFields, true)
-	return slices.Concat([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, errsRequest, errsResponse,
-		r.compileFilters("route "+r.label))
+	return append([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.

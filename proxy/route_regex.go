@@ -71,7 +71,7 @@ func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 func (x *exchange) expandTemplate(r *route) (rewrite.URL, error) {
 	path := x.path
 	u, err := r.template.Expand(&rewrite.Request{
-		Scheme: x.scheme(), Port: headers.PortOrDefault(x.clientAuthority(), x.scheme()), Host: x.host, Path: &path,
+		Scheme: x.client.Proto, Port: headers.PortOrDefault(x.clientAuthority(), x.client.Proto), Host: x.host, Path: &path,
 		Rest: urlpath.AfterSegments(path.Raw, strings.Count(r.prefix, "/")), Query: headers.UnsafeString(x.req.Query),
 	})
 	switch {
@@ -108,7 +108,7 @@ func (x *exchange) rewriteByTemplate() error {
 		}
 		r.Site = x.site.shared
 		err = r.Admit(from)
-		r.Site, x.outcome.User = nil, r.User
+		r.Site = nil
 	}
 	return err
 }

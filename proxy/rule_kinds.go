@@ -2,11 +2,13 @@ package proxy
 
 import (
 	"cmp"
+	"fmt"
 
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
+	"backhand/proxy/internal/filter/header"
 	"backhand/proxy/internal/filter/limit"
 	"backhand/proxy/internal/filter/redirect"
 )
@@ -56,6 +58,12 @@ var ruleKinds = []ruleKind{
 	{"buffer", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
 	}},
+	{"request_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
+		return header.Request(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0
+	}},
+	{"response_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
+		return header.Response(r.headerRules(r.ResponseFields, true)), len(r.ResponseFields) > 0
+	}},
 	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {
@@ -86,6 +94,18 @@ type ruleInput struct {
 	*route
 	responses ResponseRules // zero if the route has none
 	errs      []error
+}
+
+// headerRules compiles the valid fields, and records the errors of the others.
+func (r *ruleInput) headerRules(fields []Field, response bool) (rules []header.Rule) {
+	for _, f := range fields {
+		if rule, err := header.Compile(header.Field(f), response); err != nil {
+			r.errs = append(r.errs, fmt.Errorf("header %q: %w", f.Name, err))
+		} else {
+			rules = append(rules, rule)
+		}
+	}
+	return rules
 }
 
 // compileFilters sets r.rules. from names the route for Explain. The result may contain nil errors.

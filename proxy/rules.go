@@ -13,8 +13,9 @@ import (
 
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/filter/template"
 	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/template"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -40,6 +41,22 @@ type Rules struct {
 
 	RequestFields, ResponseFields []Field
 	Responses                     *ResponseRules // may be nil
+}
+
+// Field is a rule that sets, adds or removes a request or response header.
+type Field struct {
+	Name string
+	// Value replaces all values of the header. If it expands to nothing, the header is removed.
+	// Placeholders such as {client} refer to the original request. With {value}, each line of a
+	// response header is rewritten separately.
+	Value string
+	Add   bool // add a line and keep the existing ones
+}
+
+// Check validates the rule for requests or, if response is set, for responses.
+func (f Field) Check(response bool) error {
+	_, err := header.Compile(header.Field(f), response)
+	return err
 }
 
 // Inheritance says whether a route keeps the access rules of the routes that its requests would
@@ -109,20 +126,18 @@ type Listener struct {
 // listener is a compiled Listener.
 type listener struct {
 	Listener
-	responseRules []headerRule
-	httpsRules    matchedRoutes // see outerRules
+	headerRules, httpsRules matchedRoutes // see outerRules
 }
 
 // newListeners compiles only the listeners that affect requests. Most sites have none.
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
-		response, _ := newHeaderRules(l.ResponseFields, true)
-		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || len(response) > 0 ||
+		compiled := listener{l, outerRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
+		if l.ToHTTPS {
+			compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
+		}
+		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
 			s.Routes != nil && s.Routes.byPort[l.Port] != nil {
-			compiled := listener{Listener: l, responseRules: response}
-			if l.ToHTTPS {
-				compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
-			}
 			list = append(list, compiled)
 		}
 	}
@@ -149,7 +164,6 @@ func (x *exchange) applyRemainingRules() error {
 	}
 	switch r := x.routes.terminal(); {
 	case r == nil || r.Farm != "":
-		x.prepareRequestRules()
 		return nil
 	case r.redirectTarget != nil, r.template != nil:
 		return x.redirectByRoute(r)
@@ -234,7 +248,7 @@ func (x *exchange) redirectByRoute(r *route) error {
 	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
 		return failure.New(failure.NoHost, nil)
 	}
-	url := string(x.expand(nil, t.url, nil))
+	url := string(t.url.Append(nil, x.rules, template.Options{}))
 	if !t.isComplete {
 		rest := urlpath.AfterSegments(x.path.Raw, strings.Count(r.prefix, "/"))
 		if urlpath.EscapesRoot(rest) {

@@ -3,6 +3,9 @@ package filter
 import (
 	"context"
 	"crypto/x509"
+	"encoding/binary"
+	"encoding/hex"
+	"math/rand/v2"
 	"net/netip"
 	"time"
 
@@ -45,8 +48,11 @@ type Request struct {
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
 	Buffer        string        // a proxy.Buffering
+	ID            string        // see RequestID; "" if no rule has used it
+	UpstreamHost  string        // the Host for members; "": the client's
 
 	response Response // here, so that passing its address does not allocate
+	idBuf    [32]byte
 }
 
 // Site holds the state that a site's filters share. The limiters and files survive a reload, which
@@ -57,6 +63,17 @@ type Site struct {
 	ProxyDetector rate.ProxyDetector        // finds an undeclared proxy among limited clients
 	Users         map[string]*htpasswd.File // by path
 	HashSlots     *htpasswd.HashLimiter
+}
+
+// RequestID returns the request's ID, 128 random bits in hex, generating it on first use.
+func (r *Request) RequestID() string {
+	if r.ID == "" {
+		var bits [16]byte
+		binary.BigEndian.PutUint64(bits[:], rand.Uint64())
+		binary.BigEndian.PutUint64(bits[8:], rand.Uint64())
+		r.ID = headers.UnsafeString(hex.AppendEncode(r.idBuf[:0], bits[:]))
+	}
+	return r.ID
 }
 
 // IsAnyClient reports whether the request is hypothetical and names no client.

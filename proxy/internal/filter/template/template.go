@@ -1,4 +1,5 @@
-// Package template parses strings with placeholders for parts of a request, such as "for={client}".
+// Package template parses and expands strings with placeholders for parts of a request, such as
+// "for={client}".
 //
 // Only a name in braces is a placeholder, so JSON needs no escaping. "{{client}}" yields the
 // literal "{client}".

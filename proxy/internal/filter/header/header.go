@@ -1,0 +1,176 @@
+// Package header has the filters for request_headers and response_headers.
+package header
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/template"
+	"backhand/proxy/internal/headers"
+)
+
+// Field is a proxy.Field.
+type Field struct {
+	Name, Value string
+	Add         bool
+}
+
+// Rule is a compiled Field.
+type Rule struct {
+	Field
+	name         []byte
+	lowerName    string // in the form that headers.SameName expects
+	value        template.Template
+	usesOldValue bool // the value contains {value}
+}
+
+// Compile compiles a rule for requests or, if response is set, for responses.
+func Compile(f Field, response bool) (e Rule, err error) {
+	e = Rule{Field: f, name: []byte(f.Name), lowerName: strings.ReplaceAll(strings.ToLower(f.Name), "_", "-")}
+	if !h1.ValidToken(e.name) {
+		return e, errors.New("invalid header name: use letters, digits and hyphens, without a colon")
+	}
+	e.value, err = template.Parse(f.Value)
+	e.usesOldValue = e.value.Has(template.Value)
+	switch id := h1.IDOf(e.lowerName); {
+	case id.Ours(), id == h1.CDNLoop, id == h1.MaxForwards:
+		err = errors.New("the agent sets this header itself: remove it")
+	case id.HopByHop(), id == h1.ContentLength, id == h1.Trailer, id == h1.Expect:
+		err = errors.New("framing and hop-by-hop headers cannot be changed: remove it; " +
+			"keep-alive and WebSocket work without it")
+	case err != nil:
+	case !h1.ValidValue([]byte(f.Value)):
+		err = errors.New("the value contains a control character: remove it")
+	case f.Add && (f.Value == "" || e.usesOldValue):
+		err = errors.New("an added header needs its own value: omit the + to remove or rewrite " +
+			"the header")
+	case response:
+	case e.usesOldValue:
+		err = fmt.Errorf("{value} works only in response headers: use {header.%s}", f.Name)
+	case id == h1.Host && (f.Add || f.Value == "" || e.value.Has(template.Member) ||
+		!strings.Contains(f.Value, "{") && !h1.ValidHost([]byte(f.Value))):
+		err = errors.New("a request needs exactly one valid Host: set it to a name such as " +
+			`"www.example.com"`)
+	}
+	return e, err
+}
+
+// expand returns the rule's value in r.Scratch.
+func (e *Rule) expand(r *filter.Request, o template.Options) []byte {
+	from := len(r.Scratch)
+	r.Scratch = e.value.Append(r.Scratch, r, o)
+	return bytes.Trim(r.Scratch[from:], " \t")
+}
+
+// Request edits the client's headers and the forwarding headers.
+type Request []Rule
+
+// Admit computes the values that all attempts share: the request ID and Host. An invalid Host
+// leaves the client's.
+func (rules Request) Admit(r *filter.Request) error {
+	for i := range rules {
+		e := &rules[i]
+		if e.value.Has(template.ID) {
+			r.RequestID()
+		}
+		if e.lowerName == "host" {
+			if host := e.expand(r, template.Options{}); h1.ValidHost(host) {
+				r.UpstreamHost = headers.UnsafeString(host)
+			}
+		}
+	}
+	return nil
+}
+
+func (rules Request) EditRequest(r *filter.Request, member string, b []byte, from int) []byte {
+	for i := range rules {
+		e := &rules[i]
+		if e.lowerName == "host" {
+			continue
+		}
+		if !e.Add {
+			b = headers.RemoveLines(b, from, e.lowerName)
+		}
+		// The value is expanded in place, because a hedge must not use r.Scratch.
+		line := len(b)
+		b = append(append(b, e.Name...), ": "...)
+		start := len(b)
+		b = e.value.Append(b, r, template.Options{Member: member})
+		if value := bytes.Trim(b[start:], " \t"); len(value) > 0 {
+			b = append(append(b[:start], value...), "\r\n"...)
+		} else {
+			b = b[:line]
+		}
+	}
+	return b
+}
+
+// Response edits the headers of every response.
+type Response []Rule
+
+func (rules Response) EditResponse(r *filter.Request, res *filter.Response) {
+	head := res.Head
+	for i := range rules {
+		e := &rules[i]
+		if e.lowerName == "via" && !e.Add {
+			res.Via = nil
+		}
+		for i := range head.Fields {
+			switch f := &head.Fields[i]; {
+			case e.Add || !headers.SameName(f.Name, e.lowerName):
+			case e.usesOldValue:
+				f.Value = e.expand(r, template.Options{Member: res.Member, Old: f.Value})
+			default:
+				f.Named = true // marks it as hop-by-hop, so it is dropped
+			}
+		}
+		if e.usesOldValue {
+			continue
+		}
+		if value := e.expand(r, template.Options{Member: res.Member}); len(value) > 0 {
+			head.Fields = append(head.Fields, h1.Field{Name: e.name, Value: value})
+		}
+	}
+}
+
+func (rules Request) Overrides(name []byte, inResponse bool) bool {
+	return !inResponse && overrides(rules, name)
+}
+
+func (rules Response) Overrides(name []byte, inResponse bool) bool {
+	return inResponse && overrides(rules, name)
+}
+
+func overrides(rules []Rule, name []byte) bool {
+	return slices.ContainsFunc(rules, func(e Rule) bool {
+		return !e.Add && !e.usesOldValue && headers.SameName(name, e.lowerName)
+	})
+}
+
+func (rules Request) Explain(e *filter.Explanation) {
+	if e.Forwarded {
+		Response(rules).Explain(e)
+	}
+}
+
+// Explain adds the rules, and removes the earlier ones that they override.
+func (rules Response) Explain(e *filter.Explanation) {
+	for _, rule := range rules {
+		text := rule.Name + ": " + cmp.Or(string(rule.expand(e.Request, template.Options{})), "(removed)")
+		if rule.Add {
+			text = "+" + text
+		} else if !rule.usesOldValue {
+			e.Lines = slices.DeleteFunc(e.Lines, func(l filter.Line) bool {
+				name, _, _ := strings.Cut(strings.TrimPrefix(l.Value, "+"), ":")
+				return l.Key == e.Rule.Setting && headers.SameName([]byte(name), rule.lowerName)
+			})
+		}
+		e.Add(text)
+	}
+}
