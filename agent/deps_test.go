@@ -39,7 +39,7 @@ var arrows = map[string]string{
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* " +
-		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/rewrite proxy/internal/spool proxy/internal/when",
+		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -67,7 +67,6 @@ var arrows = map[string]string{
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/netset":   "",
 	"proxy/internal/rate":     "proxy/internal/netset",
-	"proxy/internal/rewrite":  "proxy/internal/headers proxy/internal/urlpath proxy/internal/when",
 	"proxy/internal/when":     "proxy/internal/urlpath",
 
 	"status":                     "candidacy gossip/node status/internal/clientaddr",

@@ -110,8 +110,8 @@ func (x *exchange) localResponseHeaders() iter.Seq2[string, string] {
 			yield("Retry-After", "1")
 		case failure.BadMethod, failure.ServerOptions:
 			yield("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
-		case failure.RedirectToMember, failure.RouteRedirect:
-			_ = x.location == "" || yield("Location", x.location)
+		case failure.RedirectToMember:
+			yield("Location", x.location)
 		case failure.GRPCDeadline:
 			if !yield("Content-Type", headers.UnsafeString(x.req.Value(h1.ContentType))) {
 				return

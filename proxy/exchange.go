@@ -61,7 +61,6 @@ type requestState struct {
 	finished         bool
 	isLocal          bool
 	isHTTP2          bool
-	hasRules         bool // the matched routes have rules
 	buffersRequest   bool
 	buffersResponse  bool
 	countedInFlight  bool
@@ -109,7 +108,7 @@ type requestState struct {
 
 	localHandler   http.Handler // see findLocalHandler
 	resConnOptions []byte       // the response's Connection header, if trailers may follow
-	location       string       // the target of a redirect
+	location       string       // the target of a redirect to a member
 }
 
 // newExchange returns an empty exchange. The caller parses the request into req and calls release.

@@ -109,7 +109,8 @@ func (h *Handler) Explain(q Question) Explanation {
 	if rt := x.route; rt != nil {
 		e.Farm, e.Chain, e.WhenEmpty, e.To = rt.Farm, rt.Chain.Text(), rt.WhenEmpty, string(x.rewrittenPath)+string(x.rewrittenQuery)
 	}
-	e.Route, e.Rules, e.Redirect = x.outcome.Route, x.explainRules(err == nil && (x.hasRules || q.RouteOnly)), x.location
+	hasRules := len(x.routes) > 0 && x.routes[0].hasRules
+	e.Route, e.Rules = x.outcome.Route, x.explainRules(err == nil && (hasRules || q.RouteOnly))
 	if location, ok := (&h1.Section{Fields: x.rules.AnswerHeaders}).Lookup("Location"); ok {
 		e.Redirect = string(location)
 	}

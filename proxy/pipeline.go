@@ -120,9 +120,6 @@ func (x *exchange) applyRules() error {
 	r.Site = x.site.shared
 	err := r.Admit(0)
 	x.hostOverride = r.UpstreamHost
-	if err == nil {
-		err = x.applyRemainingRules()
-	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
 	if b := Buffering(r.Buffer); b != "" && !x.isDuplex() {
 		x.buffersRequest, x.buffersResponse = b == BufferBoth || b == BufferRequest, b == BufferBoth || b == BufferResponse

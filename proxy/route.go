@@ -11,11 +11,11 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/netset"
-	"backhand/proxy/internal/rewrite"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -89,15 +89,14 @@ type route struct {
 
 	index int // in the configured order
 	// In the order of precedence, apart from port and host.
-	rank           int
-	isTerminal     bool            // it has a farm, a redirect or a fixed response
-	isDenyRule     bool            // rejects by Files or When; precedes longer paths
-	hasRules       bool            // it does more than name a farm
-	when           *when.Condition // nil: always
-	ownCondition   string          // When without the regular expressions
-	template       *rewrite.Target // To or Redirect if it uses them; else nil
-	redirectTarget *redirectTarget // may be nil
-	rules          []*filter.Rule  // by index in ruleKinds; nil for a kind that it lacks
+	rank         int
+	isTerminal   bool            // it has a farm, a redirect or a fixed response
+	isDenyRule   bool            // rejects by Files or When; precedes longer paths
+	hasRules     bool            // it does more than name a farm
+	when         *when.Condition // nil: always
+	ownCondition string          // When without the regular expressions
+	template     *rewrite.Target // To or Redirect if it uses them; else nil
+	rules        []*filter.Rule  // by index in ruleKinds; nil for a kind that it lacks
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
@@ -186,12 +185,9 @@ func (r *route) compile() (errs []error) {
 
 // compileRules compiles the condition, redirect and rules. The result may contain nil errors.
 func (r *route) compileRules() []error {
-	var errWhen, errTarget, errAnswer error
+	var errWhen, errAnswer error
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
-	}
-	if !r.isTemplate(r.Redirect) {
-		r.redirectTarget, errTarget = parseRedirect(r.Redirect)
 	}
 	respondsItself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
@@ -200,7 +196,7 @@ func (r *route) compileRules() []error {
 	r.isTerminal = respondsItself || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
 	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || !r.isTerminal && r.Name != ""
-	return append([]error{errWhen, errTarget, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
+	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.

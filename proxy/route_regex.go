@@ -9,8 +9,7 @@ import (
 	"strings"
 
 	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/rewrite"
+	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -67,25 +66,9 @@ func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 	return re, CheckWhen(condition)
 }
 
-// expandTemplate returns the target of a route that has a template.
-func (x *exchange) expandTemplate(r *route) (rewrite.URL, error) {
-	path := x.path
-	u, err := r.template.Expand(&rewrite.Request{
-		Scheme: x.client.Proto, Port: headers.PortOrDefault(x.clientAuthority(), x.client.Proto), Host: x.host, Path: &path,
-		Rest: urlpath.AfterSegments(path.Raw, strings.Count(r.prefix, "/")), Query: headers.UnsafeString(x.req.Query),
-	})
-	switch {
-	case errors.Is(err, rewrite.ErrHost):
-		return u, failure.MalformedRequest("host")
-	case err != nil:
-		return u, failure.NewAmbiguousPath(urlpath.PartEscapingRoot(path.Raw), err.Error())
-	}
-	return u, nil
-}
-
 // rewriteByTemplate sets the path and query for members, and applies the access rules of that path.
 func (x *exchange) rewriteByTemplate() error {
-	u, err := x.expandTemplate(x.route)
+	u, err := x.route.template.URLFor(x.rules, x.route.prefix)
 	if err != nil {
 		return err
 	}
@@ -98,10 +81,6 @@ func (x *exchange) rewriteByTemplate() error {
 	guards, err := x.targetGuards()
 	if err == nil && guards != nil {
 		r := x.rules
-		if r == nil {
-			x.selectRules()
-			r = x.rules
-		}
 		from := len(r.Rules)
 		for _, access := range guards {
 			r.Rules = appendRules(r.Rules, nil, access, 0)

@@ -301,8 +301,10 @@ func (x *exchange) findRoute() error {
 		return err
 	}
 	x.routes, x.accessRoutes = found.split()
+	hasRules := x.site.rules != nil || x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
 	if len(x.routes) > 0 {
-		x.outcome.Route, x.hasRules = x.routes[0].label, x.routes[0].hasRules
+		first := x.routes[0] // if it has no rules, it is the only one
+		x.outcome.Route, hasRules = first.label, hasRules || first.hasRules || first.To != ""
 	}
 	switch rt := x.routes.terminal(); {
 	case rt != nil && rt.Farm != "":
@@ -313,7 +315,7 @@ func (x *exchange) findRoute() error {
 	case rt == nil && x.site.defaultOrigin != nil:
 		x.outcome.Farm = x.site.defaultOrigin.Farm
 	}
-	if x.hasRules || x.site.rules != nil || x.listener != nil {
+	if hasRules {
 		if err := x.applyRules(); err != nil {
 			return err
 		}

@@ -49,6 +49,17 @@ var ruleKinds = []ruleKind{
 	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Users(r.Users), r.Users != ""
 	}},
+	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+		if r.Redirect == "" || r.Redirect == RedirectHTTPS || r.isTemplate(r.Redirect) {
+			return redirect.Captures{Target: r.template, Prefix: r.prefix, Status: r.Answer}, r.template != nil && r.To == ""
+		}
+		url, err := redirect.Parse(r.Redirect, r.prefix, r.Answer)
+		r.errs = append(r.errs, err)
+		return url, true
+	}},
+	{"answer", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return access.Answer(r.Answer), r.Answer != 0 && r.Redirect == ""
+	}},
 	{"max_body", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.MaxBody(r.MaxBody), r.MaxBody != 0
 	}},

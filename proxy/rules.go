@@ -5,18 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/proxy/internal/errorpage"
-	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter/header"
-	"backhand/proxy/internal/filter/template"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/filter/redirect"
 )
 
 // Rules are a route's access rules, limits and header changes. The agent that accepts the client
@@ -157,21 +152,6 @@ func (s *site) listener(name string) *listener {
 func hasMaxBody(r *route) bool      { return r.MaxBody != 0 }
 func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
-// applyRemainingRules applies the rules that are not filters yet.
-func (x *exchange) applyRemainingRules() error {
-	if !x.hasRules {
-		return nil
-	}
-	switch r := x.routes.terminal(); {
-	case r == nil || r.Farm != "":
-		return nil
-	case r.redirectTarget != nil, r.template != nil:
-		return x.redirectByRoute(r)
-	default:
-		return failure.New(failure.RouteResponse, failure.RouteStatus(r.Answer))
-	}
-}
-
 // CheckAnswer validates a Route.Answer value, where 0 means unset.
 func CheckAnswer(status int, redirects bool) error {
 	switch {
@@ -190,92 +170,14 @@ func CheckAnswer(status int, redirects bool) error {
 // others.
 const RedirectHTTPS = "https"
 
-// redirectTarget is a compiled Route.Redirect.
-type redirectTarget struct {
-	url        template.Template
-	isComplete bool // the request's path and query are not appended
-	isPathOnly bool
-}
-
 // CheckRedirect validates a Route.Redirect value.
-func CheckRedirect(redirect string) error {
-	_, err := parseRedirect(redirect)
+func CheckRedirect(target string) error {
+	if target == "" || target == RedirectHTTPS {
+		return nil
+	}
+	_, err := redirect.Parse(target, "", 0)
 	return err
 }
-
-// parseRedirect compiles a Route.Redirect value. It returns nil for "" and RedirectHTTPS.
-func parseRedirect(redirect string) (*redirectTarget, error) {
-	if redirect == "" || redirect == RedirectHTTPS {
-		return nil, nil
-	}
-	url, err := template.Parse(strings.TrimSuffix(redirect, "?"))
-	if err != nil {
-		return nil, err
-	}
-	t := &redirectTarget{url: url, isComplete: strings.ContainsAny(redirect, "?#") || url.Has(template.Path, template.URI)}
-	t.isPathOnly = redirect[0] == '/' && !strings.HasPrefix(redirect, "//") ||
-		len(url) > 0 && url[:1].Has(template.Path, template.URI)
-	scheme, rest, _ := strings.Cut(strings.ToLower(redirect), "://")
-	switch {
-	case !headers.IsVisible(redirect) || strings.Contains(redirect, `\`):
-		return nil, errors.New("percent-encode spaces, backslashes and non-ASCII characters, " +
-			"such as %20")
-	case url.Has(template.Value, template.Member):
-		return nil, errors.New("{value} and {member} work only in response headers")
-	case strings.Contains(redirect, "$1"):
-		return nil, errors.New("remove $1: the rest of the path after the route's prefix is " +
-			"appended automatically; for a capture, set path_regex and use {path.1}")
-	case !t.isPathOnly && (!slices.Contains([]string{"http", "https", "{scheme}"}, scheme) ||
-		rest == "" || strings.ContainsAny(rest[:1], "/?#:")):
-		return nil, errors.New(`use a URL such as "https://example.com", a path such as "/new", ` +
-			`or "https"`)
-	}
-	return t, nil
-}
-
-// redirectByRoute sets x.location from the route's Redirect and returns the reason to respond with.
-func (x *exchange) redirectByRoute(r *route) error {
-	redirect := failure.New(failure.RouteRedirect, failure.RouteStatus(cmp.Or(r.Answer, http.StatusPermanentRedirect)))
-	if r.template != nil {
-		url, err := x.expandTemplate(r)
-		if err != nil {
-			return err
-		}
-		x.location = url.String()
-		return redirect
-	}
-	t := r.redirectTarget
-	if x.host == "" && t.url.Has(template.Host, template.HostPort) {
-		return failure.New(failure.NoHost, nil)
-	}
-	url := string(t.url.Append(nil, x.rules, template.Options{}))
-	if !t.isComplete {
-		rest := urlpath.AfterSegments(x.path.Raw, strings.Count(r.prefix, "/"))
-		if urlpath.EscapesRoot(rest) {
-			return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes the redirect target")
-		}
-		if !t.isPathOnly && strings.Count(url, "/") == 2 {
-			url += "/" // so that client input cannot extend the host
-		}
-		switch {
-		case rest == "/" && r.prefix == "": // the route's own path
-		case strings.HasPrefix(rest, "/"):
-			url = strings.TrimSuffix(url, "/") + rest
-		default:
-			url += rest
-		}
-		url += headers.UnsafeString(x.req.Query)
-	}
-	// Browsers treat a backslash as a slash, drop tabs, and read a host after two slashes.
-	url = redirectEscaper.Replace(url)
-	if t.isPathOnly {
-		url = "/" + strings.TrimLeft(url, "/")
-	}
-	x.location = url
-	return redirect
-}
-
-var redirectEscaper = strings.NewReplacer(`\`, "%5C", "\t", "%09", " ", "%20")
 
 // ResponseRules select error pages and compression for a site or a route. The agent that accepts
 // the client applies them. A field that a route leaves zero comes from a broader route or the site.
