@@ -34,7 +34,6 @@ type exchange struct {
 	loadBuf       []byte // see addLoadHeader
 	proofBuf      []byte // see prepareHopHeaders
 	hopTargetBuf  []byte // see hopTarget
-	rewriteBuf    []byte // see rewritePath
 	memberPathBuf []byte // see pathForMember
 
 	routesBuf    [4]*route         // backs routes

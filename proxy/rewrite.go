@@ -13,46 +13,6 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// A route can replace its path prefix, like "ProxyPass /reports/ http://farm_one/app/". All
-// interpretations of an accepted path match the same route (see package urlpath), so the raw path
-// contains the prefix's segments, though perhaps with extra slashes or other encoding.
-
-// rewritePath applies Route.To. It rejects a path that would escape To at the member.
-func (x *exchange) rewritePath() error {
-	if x.route.To == "" {
-		return nil
-	}
-	if x.route.template != nil {
-		return x.rewriteByTemplate()
-	}
-	to, ok := x.route.appendRewrittenPath(x.rewriteBuf[:0], x.path.Raw)
-	if !ok {
-		return failure.NewAmbiguousPath(urlpath.PartEscapingRoot(x.path.Raw), "it escapes "+x.route.To)
-	}
-	x.rewriteBuf, x.rewrittenPath = to, to
-	return nil
-}
-
-// appendRewrittenPath appends raw with the route's prefix replaced in whole segments, regardless of
-// trailing slashes in the configuration. From /reports to /app, "/reports" becomes "/app" and
-// "/reports/" becomes "/app/". With To "/", both become "/".
-//
-// ok is false if the rest of the path escapes the prefix ("/reports/../reports/x"), even if only
-// for servers that decode %2F or strip parameters ("..;").
-func (r *route) appendRewrittenPath(b []byte, raw string) (to []byte, ok bool) {
-	rest := urlpath.AfterSegments(raw, strings.Count(r.prefix, "/"))
-	if urlpath.EscapesRoot(rest) {
-		return b, false
-	}
-	if r.to == "" {
-		if rest == "" || rest[0] != '/' {
-			b = append(b, '/')
-		}
-		rest = urlpath.TrimLeadingEmptySegments(rest)
-	}
-	return append(append(b, r.to...), rest...), true
-}
-
 // upstreamPath returns the path for members, without the path of their own URL.
 func (x *exchange) upstreamPath() string {
 	if x.rewrittenPath != nil {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
@@ -77,7 +79,7 @@ func TestRewrittenPaths(t *testing.T) {
 			t.Errorf("%s: %s does not match %s", tc.what, tc.raw, tc.path)
 			continue
 		}
-		got, ok := rt.appendRewrittenPath(nil, tc.raw)
+		got, ok := rewritePrefix(rt, tc.raw)
 		if ok != (tc.want != "") || ok && string(got) != tc.want {
 			t.Errorf("%s: %s at %s to %s is %q, %v; want %q", tc.what, tc.raw, tc.path, tc.to, got, ok, tc.want)
 		}
@@ -276,7 +278,7 @@ func FuzzRewrite(f *testing.F) {
 			if err != nil || found.terminal() != rt {
 				continue
 			}
-			got, ok := rt.appendRewrittenPath(nil, raw)
+			got, ok := rewritePrefix(rt, raw)
 			if !ok {
 				continue
 			}
@@ -291,4 +293,12 @@ func FuzzRewrite(f *testing.F) {
 			}
 		}
 	})
+}
+
+// rewritePrefix returns the path that members of the route receive. ok is false if it is rejected.
+func rewritePrefix(rt *route, raw string) (path []byte, ok bool) {
+	r := filter.Request{Head: &h1.Request{MaxForwards: -1}, Path: &urlpath.Path{Raw: raw}}
+	r.Rules = appendRules(nil, matchedRoutes{rt}, nil, 0)
+	err := r.Admit(0)
+	return r.UpstreamPath, err == nil
 }

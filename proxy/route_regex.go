@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/urlpath"
 )
@@ -66,32 +65,6 @@ func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 	return re, CheckWhen(condition)
 }
 
-// rewriteByTemplate sets the path and query for members, and applies the access rules of that path.
-func (x *exchange) rewriteByTemplate() error {
-	u, err := x.route.template.URLFor(x.rules, x.route.prefix)
-	if err != nil {
-		return err
-	}
-	x.rewriteBuf = append(append(x.rewriteBuf[:0], u.Path...), u.Query...)
-	x.rewrittenPath, x.rewrittenQuery = x.rewriteBuf[:len(u.Path):len(u.Path)], x.rewriteBuf[len(u.Path):]
-	// The member's agent would serve its status page.
-	if isStatus, err := x.site.matchStatusPath(new(urlpath.Parse(u.Path))); isStatus || err != nil {
-		return failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
-	}
-	guards, err := x.targetGuards()
-	if err == nil && guards != nil {
-		r := x.rules
-		from := len(r.Rules)
-		for _, access := range guards {
-			r.Rules = appendRules(r.Rules, nil, access, 0)
-		}
-		r.Site = x.site.shared
-		err = r.Admit(from)
-		r.Site = nil
-	}
-	return err
-}
-
 // targetKey is a directory on the members of a farm.
 type targetKey struct{ farm, dir string }
 
@@ -111,18 +84,11 @@ func indexTargets(routes []*route) map[targetKey][]*route {
 }
 
 // targetGuards returns the access rules of each other way in which a client of this host and port
-// can reach the rewritten path on the same farm.
-func (x *exchange) targetGuards() (guards []matchedRoutes, _ error) {
-	rs, own := x.site.Routes, x.routes.terminal()
-	if own == nil || own.template == nil || x.rewrittenPath == nil || own.Inherit == InheritNothing {
+// can reach target, to which own has rewritten its request, on the same farm.
+func (rs *Routes) targetGuards(own *route, s routeSearch, target urlpath.Path) (guards []matchedRoutes, _ error) {
+	if own.Inherit == InheritNothing {
 		return nil, nil
 	}
-	s := x.newRouteSearch()
-	if s.req != nil {
-		query := strings.TrimPrefix(string(x.rewrittenQuery), "?")
-		s.req.Query, x.conditionReq.RawQuery = query, query
-	}
-	target := urlpath.Parse(string(x.rewrittenPath))
 	type publicPath struct {
 		urlpath.Path
 		via *route // rewrites it to the target; nil for the target itself

@@ -323,10 +323,7 @@ func (x *exchange) findRoute() error {
 	if x.route == nil && x.site.defaultOrigin == nil {
 		return failure.Newf(failure.NoRoute, "host %q, path %q", s.host, x.path.Normalized)
 	}
-	if err := x.checkMaxForwards(); err != nil || x.route == nil {
-		return err
-	}
-	return x.rewritePath()
+	return x.checkMaxForwards()
 }
 
 // conditionRequest is the request as route conditions see it.

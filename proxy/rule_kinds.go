@@ -11,6 +11,7 @@ import (
 	"backhand/proxy/internal/filter/header"
 	"backhand/proxy/internal/filter/limit"
 	"backhand/proxy/internal/filter/redirect"
+	"backhand/proxy/internal/filter/rewrite"
 )
 
 // ruleKind is a kind of route rule.
@@ -71,6 +72,12 @@ var ruleKinds = []ruleKind{
 	}},
 	{"request_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Request(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0
+	}},
+	{"to", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+		if r.template != nil {
+			return rewrite.Captures{Target: r.template, Prefix: r.prefix}, r.To != ""
+		}
+		return rewrite.Prefix{From: r.prefix, To: r.To}, r.To != ""
 	}},
 	{"response_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Response(r.headerRules(r.ResponseFields, true)), len(r.ResponseFields) > 0

@@ -50,6 +50,8 @@ type Request struct {
 	Buffer        string        // a proxy.Buffering
 	ID            string        // see RequestID; "" if no rule has used it
 	UpstreamHost  string        // the Host for members; "": the client's
+	UpstreamPath  []byte        // nil: not rewritten
+	UpstreamQuery []byte        // with its question mark; nil: not rewritten
 
 	response Response // here, so that passing its address does not allocate
 	idBuf    [32]byte
