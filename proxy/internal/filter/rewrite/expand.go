@@ -1,22 +1,17 @@
 package rewrite
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/template"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
-
-// Request is a request that matches the patterns of a Target.
-type Request struct {
-	Scheme, Port string
-	Host         string // as received
-	Path         *urlpath.Path
-	Rest         string // the part of the raw path after the route's prefix
-	Query        string // with its question mark, or ""
-}
 
 // URL is an expanded Target. Query and Fragment include their delimiter unless they are empty.
 type URL struct{ Origin, Path, Query, Fragment string }
@@ -33,7 +28,7 @@ var (
 
 // expansion is the state of one call of Expand.
 type expansion struct {
-	*Request
+	req        *filter.Request
 	host, path capturedText
 	err        error
 }
@@ -44,9 +39,10 @@ type capturedText struct {
 	bounds []int
 }
 
-// Expand returns the target for a request. The path begins with exactly one slash.
-func (t *Target) Expand(req *Request) (URL, error) {
-	e := expansion{Request: req}
+// Expand returns the target for a request that matches its patterns and the route's path prefix.
+// The path begins with exactly one slash.
+func (t *Target) Expand(req *filter.Request, prefix string) (URL, error) {
+	e := expansion{req: req}
 	if re := t.patterns.Host; re != nil {
 		name := headers.HostName(req.Host)
 		e.host = capturedText{name, re.FindStringSubmatchIndex(name)}
@@ -55,11 +51,19 @@ func (t *Target) Expand(req *Request) (URL, error) {
 		e.path = t.matchPath(req.Path.Normalized)
 	}
 	u := URL{
-		Origin: e.join(t.origin, inOrigin), Path: "/" + strings.TrimLeft(e.join(t.path, inPath), "/"),
-		Query: e.join(t.query, inQuery), Fragment: e.join(t.fragment, inQuery),
+		Origin: e.join(t.origin, template.InOrigin), Path: e.join(t.path, template.InPath),
+		Query: e.join(t.query, template.InQuery), Fragment: e.join(t.fragment, template.InQuery),
 	}
+	if t.keepsRest {
+		rest := urlpath.AfterSegments(req.Path.Raw, strings.Count(prefix, "/"))
+		if strings.HasPrefix(rest, "/") {
+			u.Path = strings.TrimSuffix(u.Path, "/")
+		}
+		u.Path += string(template.InPath.Append(nil, rest))
+	}
+	u.Path = "/" + strings.TrimLeft(u.Path, "/")
 	if t.keepsQuery {
-		u.Query = req.Query
+		u.Query = headers.UnsafeString(req.Head.Query)
 	} else if u.Query == "?" {
 		u.Query = ""
 	}
@@ -89,95 +93,52 @@ func (t *Target) matchPath(normalized string) (c capturedText) {
 	return c
 }
 
-// The characters, besides the unreserved ones, that a value may contain in each part of a URL.
-const (
-	inOrigin = ":[]"
-	inPath   = "%/!$&'()*+,;=:@"
-	inQuery  = "%/!$'()*,:@"
-	// nestedURL is for a URL in a query argument, which must survive being decoded once.
-	nestedURL = "/!$'()*,:@"
-)
-
-func (e *expansion) join(parts []part, allowed string) string {
+// join expands one part of the URL.
+func (e *expansion) join(parts template.Template, escaping template.Escaping) string {
 	var b []byte
 	for i, p := range parts {
-		switch p.kind {
-		case text:
-			if e.Query == "" || e.Query == "?" { // drop the separator of an empty {query}
-				if i+1 < len(parts) && parts[i+1].kind == query {
-					p.text = strings.TrimSuffix(p.text, "&")
-				} else if i > 0 && parts[i-1].kind == query && string(b) == "?" {
-					p.text = strings.TrimPrefix(p.text, "&")
+		switch p.Placeholder {
+		case template.Text:
+			if e.req.Query == "" { // drop the separator of an empty {query}
+				if i+1 < len(parts) && parts[i+1].Placeholder == template.Query {
+					p.Text = strings.TrimSuffix(p.Text, "&")
+				} else if i > 0 && parts[i-1].Placeholder == template.Query && string(b) == "?" {
+					p.Text = strings.TrimPrefix(p.Text, "&")
 				}
 			}
-			b = append(b, p.text...)
-		case query:
-			b = append(b, strings.TrimPrefix(e.Query, "?")...)
-		case wholePath, uri:
-			if allowed == inPath {
-				b = appendEscaped(b, e.Path.Raw, inPath)
-			} else if b = appendEscaped(b, e.Path.Raw, nestedURL); p.kind == uri {
-				b = appendEscaped(b, e.Query, nestedURL)
-			}
-		case restOfPath:
-			if strings.HasPrefix(e.Rest, "/") {
-				b = []byte(strings.TrimSuffix(string(b), "/"))
-			}
-			b = appendEscaped(b, e.Rest, inPath)
-		default:
-			b = appendEscaped(b, e.value(p), allowed)
+		case template.Host, template.HostPort, template.HostGroup:
+			e.checkHost(p)
 		}
+		b = template.Template{p}.Append(b, e.req, template.Options{Capture: e.capture, Escaping: escaping})
 	}
 	return string(b)
 }
 
-func (e *expansion) value(p part) string {
-	var name string
-	switch p.kind {
-	case scheme:
-		return e.Scheme
-	case port:
-		return e.Port
-	case pathGroup:
-		return e.capture(e.path, p.group)
-	case hostGroup:
-		name = e.capture(e.host, p.group)
-	case host:
-		name = headers.StripPort(e.Host)
-	case hostPort:
-		name = e.Host
+// checkHost requires that a value from the host needs no escaping.
+func (e *expansion) checkHost(p template.Part) {
+	name := template.Template{p}.Append(nil, e.req, template.Options{Capture: e.capture})
+	isOdd := func(c byte) bool {
+		return !urlpath.IsUnreserved(c) && (p.Placeholder == template.HostGroup || strings.IndexByte(string(template.InOrigin), c) < 0)
 	}
-	isOdd := func(c rune) bool {
-		return c > '~' || !urlpath.IsUnreserved(byte(c)) && (p.kind == hostGroup || !strings.ContainsRune(inOrigin, c))
-	}
-	if e.Host == "" || strings.ContainsFunc(name, isOdd) {
+	if e.req.Host == "" || slices.ContainsFunc(name, isOdd) {
 		e.err = ErrHost
 	}
-	return name
 }
 
 // capture returns a group, or "" if it did not take part in the match.
-func (e *expansion) capture(c capturedText, group int) string {
+func (e *expansion) capture(p template.Part) string {
+	c, group := e.path, p.Group
+	if p.Placeholder == template.HostGroup {
+		c = e.host
+	}
 	if c.bounds == nil || c.bounds[2*group] < 0 {
 		return ""
 	}
 	from, to := c.bounds[2*group], c.bounds[2*group+1]
 	for _, at := range [...]int{from, to} {
 		if strings.Contains(c.text[max(0, at-2):at], "%") {
-			e.err = ErrSplitEscape
+			e.err = cmp.Or(e.err, ErrSplitEscape)
 		}
 	}
 	return c.text[from:to]
-}
-
-func appendEscaped(b []byte, s, allowed string) []byte {
-	const hex = "0123456789ABCDEF"
-	for i := range len(s) {
-		if c := s[i]; urlpath.IsUnreserved(c) || strings.IndexByte(allowed, c) >= 0 {
-			b = append(b, c)
-		} else {
-			b = append(b, '%', hex[c>>4], hex[c&15])
-		}
-	}
-	return b
 }

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"backhand/proxy/internal/filter/template"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
@@ -27,52 +28,28 @@ type Patterns struct{ Path, Host *regexp.Regexp }
 type Target struct {
 	patterns                      Patterns
 	seesDecodedPath               bool
-	origin, path, query, fragment []part // the last two include their delimiter
+	origin, path, query, fragment template.Template // the last two include their delimiter
 	keepsQuery                    bool
+	keepsRest                     bool // the path after the route's prefix is appended
 }
 
-type kind uint8
-
-const (
-	text kind = iota
-	scheme
-	host
-	hostPort
-	port
-	hostGroup
-	pathGroup
-	wholePath
-	uri
-	query
-	restOfPath // follows the route's prefix; it has no placeholder
-)
-
-var kindsByName = map[string]kind{
-	"scheme": scheme, "host": host, "hostport": hostPort, "port": port, "path": wholePath, "uri": uri, "query": query,
-}
-
-// part is literal text or a placeholder.
-type part struct {
-	kind  kind
-	text  string // as written
-	group int
-}
-
-func hasKind(parts []part, kinds ...kind) bool {
-	return slices.ContainsFunc(parts, func(p part) bool { return slices.Contains(kinds, p.kind) })
+// placeholders are those that a target may contain. In its parts, Text is always as written.
+var placeholders = []template.Placeholder{
+	template.Scheme, template.Host, template.HostPort, template.Port, template.Path, template.URI,
+	template.Query, template.PathGroup, template.HostGroup,
 }
 
 // ParsePath parses the path and optional query that a member receives.
-func ParsePath(template string, patterns Patterns) (*Target, error) {
-	if !strings.HasPrefix(template, "/") || strings.Contains(template, "#") {
+func ParsePath(source string, patterns Patterns) (*Target, error) {
+	if !strings.HasPrefix(source, "/") || strings.Contains(source, "#") {
 		return nil, errors.New("the path must begin with / and contain no #")
 	}
-	return parse(template, patterns, false)
+	return parse(source, patterns, false)
 }
 
 // ParseRedirect parses the URL or path of a redirect.
-func ParseRedirect(template string, patterns Patterns) (*Target, error) {
-	return parse(template, patterns, true)
+func ParseRedirect(source string, patterns Patterns) (*Target, error) {
+	return parse(source, patterns, true)
 }
 
 var (
@@ -83,23 +60,23 @@ var (
 	schemePrefix   = regexp.MustCompile(`^(?i:https?|\{scheme\})://`)
 )
 
-func parse(template string, patterns Patterns, isRedirect bool) (*Target, error) {
-	switch m := foreignCapture.FindStringSubmatch(template); {
+func parse(source string, patterns Patterns, isRedirect bool) (*Target, error) {
+	switch m := foreignCapture.FindStringSubmatch(source); {
 	case m != nil:
 		return nil, fmt.Errorf("use {path.%s} instead of %s", m[1]+m[2], m[0])
-	case foreignName.MatchString(template):
+	case foreignName.MatchString(source):
 		return nil, fmt.Errorf("%s is not a placeholder: use a name in braces, such as {path.1} or {host}",
-			foreignName.FindString(template))
-	case !headers.IsVisible(template) || strings.Contains(template, `\`) || invalidEscape.MatchString(template):
+			foreignName.FindString(source))
+	case !headers.IsVisible(source) || strings.Contains(source, `\`) || invalidEscape.MatchString(source):
 		return nil, errors.New("percent-encode spaces, backslashes, percent signs and non-ASCII " +
 			"characters, such as %20")
 	}
 	t := &Target{patterns: patterns, seesDecodedPath: patterns.Path != nil && when.SeesDecodedPath(patterns.Path.String())}
-	section, prefix := &t.path, schemePrefix.FindString(template)
+	section, prefix := &t.path, schemePrefix.FindString(source)
 	if prefix != "" {
 		section = &t.origin
 	}
-	for _, word := range token.FindAllString(template[len(prefix):], -1) {
+	for _, word := range token.FindAllString(source[len(prefix):], -1) {
 		p, err := parsePart(word, patterns)
 		switch {
 		case err != nil:
@@ -108,7 +85,7 @@ func parse(template string, patterns Patterns, isRedirect bool) (*Target, error)
 			section = &t.fragment
 		case word == "?" && t.fragment == nil:
 			section = &t.query
-		case section == &t.origin && (word == "/" || hasKind([]part{p}, pathGroup, wholePath, uri)):
+		case section == &t.origin && (word == "/" || (template.Template{p}).Has(template.PathGroup, template.Path, template.URI)):
 			section = &t.path
 		}
 		*section = append(*section, p)
@@ -117,44 +94,45 @@ func parse(template string, patterns Patterns, isRedirect bool) (*Target, error)
 		return nil, err
 	}
 	if strings.HasPrefix(prefix, "{") {
-		t.origin = slices.Insert(t.origin, 0, part{kind: scheme}, part{text: "://"})
+		t.origin = slices.Insert(t.origin, 0, template.Part{Placeholder: template.Scheme}, template.Part{Text: "://"})
 	} else if prefix != "" {
-		t.origin = slices.Insert(t.origin, 0, part{text: prefix})
+		t.origin = slices.Insert(t.origin, 0, template.Part{Text: prefix})
 	}
 	if err := t.checkPath(); err != nil {
 		return nil, err
 	}
 	isComplete := t.query != nil || t.fragment != nil
-	t.keepsQuery = hasKind(t.path, uri) || !isComplete && !(isRedirect && hasKind(t.path, wholePath))
-	if patterns.Path == nil && !isComplete && !hasKind(t.path, wholePath, uri) {
-		t.path = append(t.path, part{kind: restOfPath})
+	t.keepsQuery = t.path.Has(template.URI) || !isComplete && !(isRedirect && t.path.Has(template.Path))
+	t.keepsRest = patterns.Path == nil && !isComplete && !t.path.Has(template.Path, template.URI)
+	if t.path.Has(template.URI) { // it ends the path, and keepsQuery supplies its query
+		t.path[len(t.path)-1].Placeholder = template.Path
 	}
 	return t, nil
 }
 
-func parsePart(word string, patterns Patterns) (part, error) {
+func parsePart(word string, patterns Patterns) (template.Part, error) {
 	if !strings.ContainsAny(word, "{}") {
-		return part{text: word}, nil
+		return template.Part{Text: word}, nil
 	}
-	name, group, isGroup := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(word, "{"), "}"), ".")
-	p, re := part{kind: pathGroup, text: word}, patterns.Path
-	switch {
-	case word[0] == '{' && !isGroup && kindsByName[name] != text:
-		return part{kind: kindsByName[name], text: word}, nil
-	case word[0] != '{' || !isGroup || name != "path" && name != "host":
+	p, known := template.Lookup(strings.TrimSuffix(word[1:], "}"))
+	name, group, re := "path", p.Text, patterns.Path
+	switch p.Text = word; {
+	case word[0] != '{' || !known || !slices.Contains(placeholders, p.Placeholder):
 		return p, fmt.Errorf("unknown placeholder %s: use a capture such as {path.1} or {host.NAME}, "+
 			"or one of {scheme}, {host}, {hostport}, {port}, {path}, {query} and {uri}", word)
-	case name == "host":
-		p.kind, re = hostGroup, patterns.Host
+	case p.Placeholder == template.HostGroup:
+		name, re = "host", patterns.Host
+	case p.Placeholder != template.PathGroup:
+		return p, nil
 	}
 	if re == nil {
 		return p, fmt.Errorf("%s needs a regular expression: set %s_regex", word, name)
 	}
 	var err error
-	if p.group, err = strconv.Atoi(group); err != nil {
-		p.group = re.SubexpIndex(group)
+	if p.Group, err = strconv.Atoi(group); err != nil {
+		p.Group = re.SubexpIndex(group)
 	}
-	if p.group < 0 || p.group > re.NumSubexp() {
+	if p.Group < 0 || p.Group > re.NumSubexp() {
 		return p, fmt.Errorf("%s_regex has no group for %s: put that part in parentheses", name, word)
 	}
 	return p, nil
@@ -167,20 +145,20 @@ func (t *Target) checkOrigin(prefix string) error {
 	if prefix == "" {
 		return nil
 	}
-	name := slices.DeleteFunc(slices.Clone(t.origin), func(p part) bool { return p.kind == port })
+	name := slices.DeleteFunc(slices.Clone(t.origin), func(p template.Part) bool { return p.Placeholder == template.Port })
 	if n := len(name); n > 0 {
-		if name[n-1].text = portSuffix.ReplaceAllString(name[n-1].text, ""); name[n-1].text == "" {
+		if name[n-1].Text = portSuffix.ReplaceAllString(name[n-1].Text, ""); name[n-1].Text == "" {
 			name = name[:n-1]
 		}
 	}
-	hasUser := func(p part) bool { return strings.Contains(p.text, "@") }
-	if len(name) == 0 || hasKind(name, query, scheme) || slices.ContainsFunc(name, hasUser) ||
-		strings.TrimRight(name[len(name)-1].text, ".-") != name[len(name)-1].text && hasKind(t.path[:min(1, len(t.path))], pathGroup) {
+	hasUser := func(p template.Part) bool { return strings.Contains(p.Text, "@") }
+	if len(name) == 0 || name.Has(template.Query, template.Scheme) || slices.ContainsFunc(name, hasUser) ||
+		strings.TrimRight(name[len(name)-1].Text, ".-") != name[len(name)-1].Text && t.path[:min(1, len(t.path))].Has(template.PathGroup) {
 		return errors.New("the host may contain only a name, {host}, {hostport}, {port} and captures of host_regex")
 	}
 	switch last := name[len(name)-1]; {
-	case !hasKind(name, hostGroup), last.kind == text && strings.Count(strings.TrimRight(last.text, "."), ".") >= 2:
-	case last.kind == hostGroup && !hasKind(name[:len(name)-1], hostGroup) && endsWithGroup(t.patterns.Host, last.group):
+	case !name.Has(template.HostGroup), last.Placeholder == template.Text && strings.Count(strings.TrimRight(last.Text, "."), ".") >= 2:
+	case last.Placeholder == template.HostGroup && !name[:len(name)-1].Has(template.HostGroup) && endsWithGroup(t.patterns.Host, last.Group):
 	default:
 		return errors.New("a client could choose the domain: follow the capture with a fixed domain, as " +
 			"in {host.1}.example.com, or capture the end of the host, as in ^www\\.(.+)$")
@@ -210,16 +188,16 @@ func (t *Target) checkPath() error {
 	sample := ""
 	for i, p := range t.path {
 		switch {
-		case p.kind == query:
+		case p.Placeholder == template.Query:
 			return errors.New("{query} belongs after a ?")
-		case p.kind == uri && (i < len(t.path)-1 || t.query != nil):
+		case p.Placeholder == template.URI && (i < len(t.path)-1 || t.query != nil):
 			return errors.New("{uri} includes the query, so it must end the target: use {path}")
 		}
-		sample += p.text
+		sample += p.Text
 	}
 	switch {
 	case t.origin == nil && (strings.HasPrefix(sample, "//") ||
-		!strings.HasPrefix(sample, "/") && !hasKind(t.path[:min(1, len(t.path))], pathGroup, wholePath, uri)):
+		!strings.HasPrefix(sample, "/") && !t.path[:min(1, len(t.path))].Has(template.PathGroup, template.Path, template.URI)):
 		return errors.New(`use a URL such as "https://example.com/{path.1}" or a path such as "/new/{path.1}"`)
 	case urlpath.HasDotSegment("/" + sample):
 		return errors.New("remove the . and .. segments from the path")
@@ -231,10 +209,10 @@ func (t *Target) checkPath() error {
 func (t *Target) Dir() string {
 	fixed := ""
 	for _, p := range t.path {
-		if p.kind != text {
+		if p.Placeholder != template.Text {
 			break
 		}
-		fixed += p.text
+		fixed += p.Text
 	}
 	return fixed[:max(0, strings.LastIndexByte(fixed, '/'))]
 }

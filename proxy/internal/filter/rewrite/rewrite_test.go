@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -22,14 +23,16 @@ func patternsOf(path, host string) (p Patterns) {
 }
 
 // parseRequest returns nil for a request that the proxy would reject as malformed.
-func parseRequest(host, target string) *Request {
+func parseRequest(host, target string) *filter.Request {
 	var req h1.Request
 	head := "GET " + target + " HTTP/1.1\r\nHost: " + host + "\r\n\r\n"
 	if n, err := h1.ParseRequest([]byte(head), nil, &req); err != nil || n != len(head) || !strings.HasPrefix(string(req.Path), "/") {
 		return nil
 	}
 	p := urlpath.Parse(string(req.Path))
-	return &Request{Scheme: "https", Port: "443", Host: string(req.Host), Path: &p, Rest: p.Raw, Query: string(req.Query)}
+	return &filter.Request{
+		Head: &req, Scheme: "https", Host: string(req.Host), Path: &p, Query: strings.TrimPrefix(string(req.Query), "?"),
+	}
 }
 
 func TestExpand(t *testing.T) {
@@ -69,7 +72,7 @@ func TestExpand(t *testing.T) {
 			t.Errorf("%s: %v", tc.template, err)
 			continue
 		}
-		u, err := target.Expand(parseRequest("WWW.example.com:81", tc.request))
+		u, err := target.Expand(parseRequest("WWW.example.com:81", tc.request), "")
 		got := u.String()
 		if err != nil {
 			got = err.Error()
@@ -132,7 +135,7 @@ func FuzzCapturesStayInTheirPlace(f *testing.F) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				u, err := compiled.Expand(req)
+				u, err := compiled.Expand(req, "")
 				if err != nil {
 					continue
 				}
@@ -157,7 +160,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		u, err := target.Expand(parseRequest("www.example.com", "/a/b?c"))
+		u, err := target.Expand(parseRequest("www.example.com", "/a/b?c"), "")
 		if err == nil && (!h1.ValidValue([]byte(u.String())) || !strings.HasPrefix(u.Path, target.Dir()+"/") || strings.HasPrefix(u.Path, "//")) {
 			t.Fatalf("%q gives %q", template, u)
 		}

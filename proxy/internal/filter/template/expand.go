@@ -8,12 +8,42 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/urlpath"
 )
 
 // Options holds the input of an expansion other than the request.
 type Options struct {
 	Member string // the value of {member}
 	Old    []byte // the value of {value}
+
+	Capture  func(Part) string // returns a PathGroup or HostGroup
+	Escaping Escaping
+}
+
+// Escaping lists the characters, besides the unreserved ones, that values may contain. All others
+// are percent-encoded, except in {query}. The zero value leaves values as the client sent them.
+type Escaping string
+
+// The escapings for the parts of a URL.
+const (
+	InOrigin Escaping = ":[]"
+	InPath   Escaping = "%/!$&'()*+,;=:@"
+	InQuery  Escaping = "%/!$'()*,:@"
+	// nestedURL is for a URL in a query argument, which must survive being decoded once.
+	nestedURL Escaping = "/!$'()*,:@"
+)
+
+// Append appends s with percent-encoding.
+func (e Escaping) Append(b []byte, s string) []byte {
+	const hex = "0123456789ABCDEF"
+	for i := range len(s) {
+		if c := s[i]; urlpath.IsUnreserved(c) || strings.IndexByte(string(e), c) >= 0 {
+			b = append(b, c)
+		} else {
+			b = append(b, '%', hex[c>>4], hex[c&15])
+		}
+	}
+	return b
 }
 
 // Append appends t with its placeholders filled in. Nothing is decoded, so request data cannot
@@ -25,8 +55,12 @@ func (t Template) Append(b []byte, r *filter.Request, o Options) []byte {
 			b = append(b, p.Text...)
 		case r.IsExplain && isUnknownToExplain(r, p.Placeholder):
 			b = append(b, p.Placeholder.String()...)
-		default:
+		case o.Escaping == "" || p.Placeholder == Query:
 			b = p.appendValue(b, r, o)
+		case o.Escaping == InQuery && (p.Placeholder == Path || p.Placeholder == URI):
+			b = nestedURL.Append(b, string(p.appendValue(nil, r, o)))
+		default:
+			b = o.Escaping.Append(b, string(p.appendValue(nil, r, o)))
 		}
 	}
 	return b
@@ -80,6 +114,8 @@ func (p Part) appendValue(b []byte, r *filter.Request, o Options) []byte {
 		return appendValid(b, o.Member)
 	case Value:
 		return append(b, o.Old...)
+	case PathGroup, HostGroup:
+		return append(b, o.Capture(p)...)
 	case Header:
 		return appendHeaderValues(b, r, p.Text)
 	case Cookie:

@@ -37,12 +37,15 @@ const (
 	Header // this and the following take a key, as in {header.NAME}
 	Cookie
 	QueryArg
+	PathGroup // this and the following are captures, which only Lookup accepts
+	HostGroup
 )
 
 var placeholderNames = [...]string{
 	Client: "client", ClientPort: "client_port", ClientSubject: "client_subject", Host: "host", HostPort: "hostport", Port: "port",
 	Scheme: "scheme", Method: "method", Path: "path", Query: "query", URI: "uri", ID: "id", User: "user", Time: "time",
 	Member: "member", Value: "value", Header: "header.NAME", Cookie: "cookie.NAME", QueryArg: "query.NAME",
+	PathGroup: "path.NAME", HostGroup: "host.NAME",
 }
 
 // String returns the placeholder in template syntax.
@@ -61,6 +64,7 @@ var otherProxyVariables = map[string]Placeholder{
 type Part struct {
 	Placeholder Placeholder
 	Text        string // the literal text, or the key of Header, Cookie or QueryArg
+	Group       int    // the index of a capture
 }
 
 // Template is a parsed template. The empty string has no parts.
@@ -78,11 +82,11 @@ func Parse(text string) (t Template, err error) {
 		match := text[at[0]:at[1]]
 		from = at[1]
 		inner := strings.Trim(match, "{}$%[]")
-		part, known := parsePlaceholder(inner)
+		part, known := Lookup(inner)
 		switch equivalent := otherProxyVariables[strings.ToLower(inner)]; {
 		case strings.HasPrefix(match, "{{"):
 			t = t.appendText(match[1 : len(match)-1])
-		case known && match[0] == '{':
+		case known && match[0] == '{' && part.Placeholder < PathGroup:
 			t = append(t, part)
 		case equivalent != Text:
 			return nil, fmt.Errorf("use %v instead of %s", equivalent, match)
@@ -91,19 +95,20 @@ func Parse(text string) (t Template, err error) {
 		default:
 			return nil, fmt.Errorf("unknown placeholder %s: use one of {%s}, "+
 				"or double the braces to send them literally", match,
-				strings.Join(placeholderNames[1:], "}, {"))
+				strings.Join(placeholderNames[1:PathGroup], "}, {"))
 		}
 	}
 	return t.appendText(text[from:]), nil
 }
 
-func parsePlaceholder(inner string) (Part, bool) {
+// Lookup returns the placeholder with the name, such as "host" or "path.1".
+func Lookup(inner string) (Part, bool) {
 	name, key, dotted := strings.Cut(inner, ".")
 	if name = strings.ToLower(name); dotted {
 		name += ".NAME"
 	}
 	i := slices.Index(placeholderNames[:], name)
-	return Part{Placeholder(i), key}, i > 0 && dotted == (key != "")
+	return Part{Placeholder: Placeholder(i), Text: key}, i > 0 && dotted == (key != "")
 }
 
 func (t Template) appendText(text string) Template {

@@ -9,12 +9,12 @@ import (
 func TestParse(t *testing.T) {
 	for text, want := range map[string]Template{
 		"":                       nil,
-		"for={client};{HOST}":    {{Text, "for="}, {Client, ""}, {Text, ";"}, {Host, ""}},
-		"{query}{query.a.b}":     {{Query, ""}, {QueryArg, "a.b"}},
-		"{header.CF-Ray}":        {{Header, "CF-Ray"}},
-		`{"a":{"b":1}} {} $5 $x`: {{Text, `{"a":{"b":1}} {} $5 $x`}},
-		`{"id":"{id}"}`:          {{Text, `{"id":"`}, {ID, ""}, {Text, `"}`}},
-		"/users/{{id}}/":         {{Text, "/users/{id}/"}},
+		"for={client};{HOST}":    {{Text, "for=", 0}, {Client, "", 0}, {Text, ";", 0}, {Host, "", 0}},
+		"{query}{query.a.b}":     {{Query, "", 0}, {QueryArg, "a.b", 0}},
+		"{header.CF-Ray}":        {{Header, "CF-Ray", 0}},
+		`{"a":{"b":1}} {} $5 $x`: {{Text, `{"a":{"b":1}} {} $5 $x`, 0}},
+		`{"id":"{id}"}`:          {{Text, `{"id":"`, 0}, {ID, "", 0}, {Text, `"}`, 0}},
+		"/users/{{id}}/":         {{Text, "/users/{id}/", 0}},
 	} {
 		if got, err := Parse(text); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
@@ -43,7 +43,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("$1 } %")
 	f.Fuzz(func(t *testing.T, text string) {
 		got, err := Parse(text)
-		if err == nil && text != "" && !strings.Contains(text, "{") && !slices.Equal(got, Template{{Text, text}}) {
+		if err == nil && text != "" && !strings.Contains(text, "{") && !slices.Equal(got, Template{{Text, text, 0}}) {
 			t.Errorf("%q, which has no placeholder, is %v", text, got)
 		}
 	})
