@@ -50,12 +50,6 @@ func newFilterSite(s *Site, old *site, now time.Time) *filter.Site {
 	return g
 }
 
-func hasDeny(r *route) bool            { return r.Deny != nil }
-func hasAllow(r *route) bool           { return r.Allow != nil }
-func requiresClientCert(r *route) bool { return r.ClientCert }
-func hasRate(r *route) bool            { return r.Rate.Requests > 0 }
-func hasUsers(r *route) bool           { return r.Users != "" }
-
 // deniesAccess reports whether the route's response is an access rule. That excludes a response for
 // all remaining requests, and a status such as 404 for a whole path.
 func deniesAccess(r *route) bool {

@@ -2,14 +2,12 @@ package proxy
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -50,10 +48,7 @@ const (
 func (s *Site) Bypasses() (all []Bypass) {
 	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{}}
 	for _, p := range s.Routes.list() {
-		kinds := slices.DeleteFunc(slices.Clone(auditKinds), func(k auditKind) bool {
-			// Other rules are irrelevant.
-			return !k.isSet(p) || deniesAccess(p) && k.setting != "answer"
-		})
+		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
 			continue
 		}
@@ -69,52 +64,71 @@ func (s *Site) Bypasses() (all []Bypass) {
 	return all
 }
 
-// auditKind is a kind of rule that a route can have.
-type auditKind struct {
-	setting     string // "" for all settings that are not access rules
-	isSet       func(*route) bool
-	preserves   func(r, p *route) bool // r has or deliberately replaces the rule of p
-	replaceable bool                   // see matchedRoutes.inEffect
-	inheritable bool
+// auditKind is the index of an access rule in ruleKinds, or otherRules.
+type auditKind int
+
+// otherRules stands for all settings that are not access rules.
+const otherRules auditKind = -1
+
+func (k auditKind) inheritable() bool { return k != otherRules }
+
+func (k auditKind) combinesBy(c combination) bool {
+	return k != otherRules && ruleKinds[k].combine == c
 }
 
-var auditKinds = []auditKind{
-	{"deny", hasDeny, func(r, p *route) bool { return r.denied.Equal(p.denied) }, false, true},
-	{"allow", hasAllow, func(r, p *route) bool {
-		return hasAllow(r) && (withinPaths(r, p) || r.allowed.Equal(p.allowed))
-	}, true, true},
-	{"client_cert", requiresClientCert, func(r, _ *route) bool { return requiresClientCert(r) }, false, true},
-	{"rate", hasRate, func(r, p *route) bool {
-		return hasRate(r) && (withinPaths(r, p) || r.Rate == p.Rate)
-	}, true, true},
-	{"users", hasUsers, func(r, p *route) bool {
-		return hasUsers(r) && (withinPaths(r, p) || r.Users == p.Users)
-	}, true, true},
-	{"answer", deniesAccess, replacesRoute, false, true},
-	{"", hasOtherRules, replacesRoute, false, false},
-}
-
-// hasOtherRules reports whether a route without a farm does something other than access control.
-// A response for all remaining requests does not count: other routes are meant to precede it.
-func hasOtherRules(r *route) bool {
-	if r.isTerminal {
-		return r.Farm == "" && !r.matchesAllPaths()
+// isSet reports whether r has a rule of the kind. Other rules count only without a farm. A response
+// for all remaining requests does not count: other routes are meant to precede it.
+func (k auditKind) isSet(r *route) bool {
+	if k != otherRules {
+		return r.rules[k] != nil
 	}
-	other := r.Rules
-	other.Allow, other.Deny, other.ClientCert, other.Rate, other.Users = nil, nil, false, Rate{}, ""
-	other.Inherit = InheritDefault
-	return r.Redirect != "" || !other.IsZero()
+	return !(r.isTerminal && (r.Farm != "" || r.matchesAllPaths())) && k.settingsOf(r) != nil
+}
+
+// settingsOf returns the sorted names of the settings of the kind that a route has.
+func (k auditKind) settingsOf(r *route) (names []string) {
+	for i, rule := range r.rules {
+		if rule != nil && (auditKind(i) == k || k == otherRules && !rule.Access) {
+			names = append(names, rule.Setting)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// auditKindsOf returns the kinds of r's rules. Beside a refusal, all others are irrelevant.
+func auditKindsOf(r *route) (kinds []auditKind) {
+	for i, rule := range r.rules {
+		if k := auditKind(i); rule != nil && k.combinesBy(inheritedRoutes) {
+			return []auditKind{k}
+		} else if rule != nil && rule.Access {
+			kinds = append(kinds, k)
+		}
+	}
+	if otherRules.isSet(r) {
+		kinds = append(kinds, otherRules)
+	}
+	return kinds
 }
 
 // replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
 func replacesRoute(r, p *route) bool {
-	restricts := hasAllow(r) || hasUsers(r) || requiresClientCert(r)
+	restricts := slices.ContainsFunc(r.rules, func(rule *filter.Rule) bool { // to known clients
+		return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
+	})
 	return samePaths(r, p) && (restricts || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
 
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
 func (k auditKind) stillApplies(r, p *route) bool {
-	return r == p || r.Inherit == InheritNothing || k.preserves(r, p)
+	switch {
+	case r == p || r.Inherit == InheritNothing:
+		return true
+	case k == otherRules || k.combinesBy(inheritedRoutes):
+		return replacesRoute(r, p)
+	}
+	return k.isSet(r) && (k.combinesBy(routesInEffect) && withinPaths(r, p) ||
+		r.rules[k].Filter.(filter.Guard).Identity() == p.rules[k].Filter.(filter.Guard).Identity())
 }
 
 // accessAudit is the state of one call of Bypasses.
@@ -140,8 +154,8 @@ type bypassQuery struct {
 // checkShadowing looks for requests of p that match o first and so lose a rule.
 func (a *accessAudit) checkShadowing(p, o *route, kinds []auditKind) {
 	for _, k := range kinds {
-		replaces := k.replaceable && k.isSet(o) && compareNarrowness(o, p) > 0
-		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable && o.Inherit == InheritAccess {
+		replaces := k.combinesBy(routesInEffect) && k.isSet(o) && compareNarrowness(o, p) > 0
+		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable() && o.Inherit == InheritAccess {
 			continue
 		}
 		for _, l := range a.listenersOf(p, o) {
@@ -149,7 +163,7 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []auditKind) {
 				// A narrower route is a deliberate exception to a response or a header. It may be
 				// one to an access rule too, but that has to be declared.
 				overtakes := hostRank(o, host) > hostRank(p, host) && (compareNarrowness(o, p) <= 0 || p.isDenyRule)
-				if k.inheritable && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
+				if k.inheritable() && routePrecedes(o, p, host) || overtakes || isExceptionTo(o, p, host) {
 					// initialGoals adds the host.
 					both := when.All(a.pathCondition(p), a.pathCondition(o))
 					a.runQuery(bypassQuery{k, p, o, l, host, both, false})
@@ -180,7 +194,7 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 			outside = when.All(outside, when.Not(hostsCondition(p)))
 		}
 		for _, k := range kinds {
-			if !k.inheritable {
+			if !k.inheritable() {
 				continue
 			}
 			if fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil) {
@@ -215,14 +229,11 @@ func (a *accessAudit) listenersOf(routes ...*route) []Listener {
 
 // runQuery records a bypass if it finds a request that satisfies the query.
 func (a *accessAudit) runQuery(pr bypassQuery) {
-	b := Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable}
+	b := Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable()}
 	if pr.servedBy != nil {
 		b.By = pr.servedBy.index
 	}
-	settings := settingsOf(pr.kind, pr.protected)
-	if len(settings) == 0 {
-		return // the route's rules are empty
-	}
+	settings := pr.kind.settingsOf(pr.protected)
 	known := slices.IndexFunc(a.found, func(o Bypass) bool {
 		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable
 	})
@@ -240,30 +251,6 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 		b.Settings, b.Example, b.Unproven = settings, describeRequest(req, pr.listener), verdict == when.Unknown
 		a.found = append(a.found, b)
 	}
-}
-
-// settingsOf returns the names of the settings of a kind that a route has.
-func settingsOf(k auditKind, r *route) (names []string) {
-	var responses ResponseRules
-	if r.Responses != nil {
-		responses = *r.Responses
-	}
-	for name, isSet := range map[string]bool{
-		"redirect": r.Redirect != "", "answer": r.Answer != 0 && r.Redirect == "",
-		"max_body": hasMaxBody(r), "response_head": hasResponseHead(r), "buffer": hasBuffer(r),
-		"request_headers": len(r.RequestFields) > 0, "response_headers": len(r.ResponseFields) > 0,
-		"error_pages": responses.ErrorPages != nil, "intercept_errors": responses.InterceptErrors != nil,
-		"compress": responses.Compress != nil, "compress_types": responses.CompressTypes != nil,
-		"compress_min_size": responses.CompressMinSize != 0,
-	} {
-		if isSet {
-			names = append(names, name)
-		}
-	}
-	if slices.Sort(names); k.inheritable {
-		return []string{k.setting}
-	}
-	return names
 }
 
 func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
@@ -302,7 +289,7 @@ func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *w
 		}
 		return when.All(all[0], when.Any(earlier...))
 	}
-	if !obstacle.isTerminal || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable || pr.servedBy == nil {
+	if !obstacle.isTerminal || obstacle.Farm != "" || deniesAccess(obstacle) || !pr.kind.inheritable() || pr.servedBy == nil {
 		return all[0]
 	}
 	if pr.kind.stillApplies(obstacle, pr.protected) && pr.servedBy.Farm != "" {
@@ -325,7 +312,7 @@ func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *w
 func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *route {
 	served, reached := false, false
 	for _, r := range ls {
-		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable && pr.servedBy != nil
+		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
 		switch {
 		case pr.otherHostOrPort && r.Redirect == RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
 			return r
@@ -367,7 +354,8 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if a.site.StatusPath != "" {
 		goals = append(goals, when.Not(prefixCondition(urlpath.Normalize(a.site.StatusPath))))
 	}
-	if pr.kind.setting == "allow" && len(pr.protected.Allow) > 0 && len(pr.protected.Allow) <= maxSolvedNetworks {
+	if pr.kind.inheritable() && ruleKinds[pr.kind].setting == "allow" &&
+		len(pr.protected.Allow) > 0 && len(pr.protected.Allow) <= maxSolvedNetworks {
 		goals = append(goals, when.Not(when.ClientIn(pr.protected.Allow)))
 	}
 	by := cmp.Or(pr.servedBy, pr.protected)
@@ -427,70 +415,4 @@ func describeRequest(r *when.Request, l Listener) string {
 		s += " from " + r.Client.String()
 	}
 	return s
-}
-
-// AccessDigests returns a digest of the access rules for each farm that clients can reach through
-// the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that
-// serves what another host protects.
-//
-// Digests are sent to other hosts, so they must not reveal secrets. They do not depend on
-// passwords or on the values with which conditions compare headers, cookies and the query, and
-// they are too short to identify a path or a network. They also ignore port numbers and file
-// names, which may differ between hosts with the same rules.
-func (s *Site) AccessDigests() map[string]uint16 {
-	if !slices.ContainsFunc(s.Listeners, func(l Listener) bool { return !l.NoClients }) {
-		return nil
-	}
-	rules := map[string][]string{}
-	fallback := newSite(s).defaultOrigin
-	everything := &route{hostNames: []string{""}}
-	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.isTerminal && routeCovers(r, everything) }) {
-		fallback = nil
-	}
-	if fallback != nil {
-		rules[fallback.Farm] = nil
-	}
-	for _, r := range s.Routes.list() {
-		if _, known := rules[r.Farm]; r.Farm != "" && !known {
-			rules[r.Farm] = nil
-		}
-		rule := r.accessOutline()
-		if rule == "" {
-			continue
-		}
-		farms := s.Routes.farmsOf(r)
-		if fallback != nil && r.Farm == "" && farms == nil {
-			farms = []string{fallback.Farm}
-		}
-		for _, farm := range farms {
-			rules[farm] = append(rules[farm], rule)
-		}
-	}
-	digests := map[string]uint16{}
-	for farm, list := range rules {
-		if digests[farm] = 0; slices.ContainsFunc(list, func(rule string) bool { return rule[0] == '+' }) {
-			sum := sha256.Sum256(fmt.Append(nil, slices.Sorted(slices.Values(list))))
-			digests[farm] = max(1, binary.BigEndian.Uint16(sum[:]))
-		}
-	}
-	return digests
-}
-
-// accessOutline describes the scope and the access rules of a route. It begins with + for a route
-// that restricts access and with - for one that only opens. It is "" for all other routes.
-func (r *route) accessOutline() string {
-	b := []byte("+")
-	if !deniesAccess(r) && !hasAllow(r) && !hasDeny(r) && !requiresClientCert(r) && !hasRate(r) && !hasUsers(r) {
-		if r.Inherit != InheritNothing {
-			return ""
-		}
-		b[0] = '-'
-	}
-	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
-		slices.Sorted(slices.Values(r.files)), deniesAccess(r), r.ClientCert, r.Rate, hasUsers(r),
-		r.Inherit == InheritNothing, r.allowed.Checksum(), r.denied.Checksum())
-	if r.when != nil {
-		b = r.when.AppendOutline(b)
-	}
-	return string(b)
 }

@@ -31,8 +31,6 @@ const (
 	BufferBoth     Buffering = "true"
 )
 
-func hasBuffer(r *route) bool { return r.Buffer != "" }
-
 // isDuplex reports whether the client may wait for the response before it completes the request.
 func (x *exchange) isDuplex() bool { return x.isGRPC() || x.requestedUpgrade() != "" }
 

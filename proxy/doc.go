@@ -10,7 +10,7 @@
 //	parse     http1*.go, http2.go          the two downstreams
 //	dispatch  exchange.go                  local page, hop or route
 //	route     router.go, route.go          host, path and conditions select farm and rules
-//	rules     rules.go, access.go          redirects and access control
+//	rules     pipeline.go, rule_kinds.go   filters: access control, redirects, rewrites, limits
 //	body      request_body.go              read first if short, otherwise streamed
 //	balance   balance.go                   the chain, forwards and when_empty
 //	try       retry.go, attempt.go         one member after another
@@ -26,13 +26,13 @@
 //	handler.go, site.go                configuration and reload
 //	hop*.go                            requests between agents: trust, signatures, load
 //	cookie.go, ntlm.go                 sticky routing and pinned connections
-//	header_rules.go, rewrite.go        changes to headers and paths
-//	error_pages.go, compression.go     changes to response bodies (response_rules.go)
+//	response_headers.go, rewrite.go    the headers of every response, and the URLs in them
 //	redirect_loop.go                   the finding for redirects to the request's own URL
 //	buffering.go, activity.go          slow clients, long polls and streams
 //	local_handler.go                   the status page and other local handlers
 //	explain.go                         where a hypothetical request would go
-//	access_audit.go, route_overlap.go  static analysis of access rules
+//	access_*.go, route_overlap.go      static analysis and digests of access rules
 //
-// Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal.
+// Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal. The
+// route rules are under internal/filter.
 package proxy

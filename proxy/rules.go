@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -96,9 +97,9 @@ func (r Rate) Check() error {
 
 // IsZero reports whether the rules do nothing.
 func (r *Rules) IsZero() bool {
-	return r.Inherit == InheritDefault && r.Deny == nil && r.Allow == nil &&
-		!r.ClientCert && r.Rate == Rate{} && r.Users == "" && r.MaxBody == 0 && r.ResponseHead == 0 &&
-		r.Buffer == "" && len(r.RequestFields)+len(r.ResponseFields) == 0 && r.Responses == nil
+	others := *r
+	others.RequestFields, others.ResponseFields = nil, nil // empty lists do nothing either
+	return len(r.RequestFields)+len(r.ResponseFields) == 0 && reflect.ValueOf(others).IsZero()
 }
 
 // Listener holds the per-listener settings that affect routing and responses.
@@ -148,9 +149,6 @@ func (s *site) listener(name string) *listener {
 	}
 	return nil
 }
-
-func hasMaxBody(r *route) bool      { return r.MaxBody != 0 }
-func hasResponseHead(r *route) bool { return r.ResponseHead != 0 }
 
 // CheckAnswer validates a Route.Answer value, where 0 means unset.
 func CheckAnswer(status int, redirects bool) error {

@@ -1,0 +1,95 @@
+package proxy
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/access"
+)
+
+// AccessDigests returns a digest of the access rules for each farm that clients can reach through
+// the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that
+// serves what another host protects.
+//
+// Digests are sent to other hosts, so they must not reveal secrets. They do not depend on
+// passwords or on the values with which conditions compare headers, cookies and the query, and
+// they are too short to identify a path or a network. They also ignore port numbers and file
+// names, which may differ between hosts with the same rules.
+func (s *Site) AccessDigests() map[string]uint16 {
+	if !slices.ContainsFunc(s.Listeners, func(l Listener) bool { return !l.NoClients }) {
+		return nil
+	}
+	rules := map[string][]string{}
+	fallback := newSite(s).defaultOrigin
+	everything := &route{hostNames: []string{""}}
+	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.isTerminal && routeCovers(r, everything) }) {
+		fallback = nil
+	}
+	if fallback != nil {
+		rules[fallback.Farm] = nil
+	}
+	for _, r := range s.Routes.list() {
+		if _, known := rules[r.Farm]; r.Farm != "" && !known {
+			rules[r.Farm] = nil
+		}
+		rule := r.accessOutline()
+		if rule == "" {
+			continue
+		}
+		farms := s.Routes.farmsOf(r)
+		if fallback != nil && r.Farm == "" && farms == nil {
+			farms = []string{fallback.Farm}
+		}
+		for _, farm := range farms {
+			rules[farm] = append(rules[farm], rule)
+		}
+	}
+	digests := map[string]uint16{}
+	for farm, list := range rules {
+		if digests[farm] = 0; slices.ContainsFunc(list, func(rule string) bool { return rule[0] == '+' }) {
+			sum := sha256.Sum256(fmt.Append(nil, slices.Sorted(slices.Values(list))))
+			digests[farm] = max(1, binary.BigEndian.Uint16(sum[:]))
+		}
+	}
+	return digests
+}
+
+// accessOutline describes the scope and the access rules of a route. It begins with + for a route
+// that restricts access and with - for one that only opens. It is "" for all other routes.
+func (r *route) accessOutline() string {
+	outlines, b := map[string]string{}, []byte("+")
+	for _, rule := range r.rules {
+		if rule != nil && rule.Access {
+			outlines[rule.Setting] = rule.Filter.(filter.Guard).Outline()
+		}
+	}
+	if len(outlines) == 0 {
+		if r.Inherit != InheritNothing {
+			return ""
+		}
+		b[0] = '-'
+	}
+	// Released versions hash this line, with a fixed text for each absent rule. Later kinds follow
+	// it only if they are set, so that they change no existing digest.
+	take := func(setting, absent string) string {
+		defer delete(outlines, setting)
+		return cmp.Or(outlines[setting], absent)
+	}
+	noNetworks := access.Networks{}.Outline()
+	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
+		slices.Sorted(slices.Values(r.files)), take("answer", "false"), take("client_cert", "false"),
+		take("rate", Rate{}.String()), take("users", "false"), r.Inherit == InheritNothing,
+		take("allow", noNetworks), take("deny", noNetworks))
+	for _, setting := range slices.Sorted(maps.Keys(outlines)) {
+		b = fmt.Appendln(b, setting, outlines[setting])
+	}
+	if r.when != nil {
+		b = r.when.AppendOutline(b)
+	}
+	return string(b)
+}
