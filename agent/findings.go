@@ -101,7 +101,7 @@ func emptyFarmFinding(r config.Route, s *node.Snapshot) status.Finding {
 			names = append(names, f.Name)
 		}
 	}
-	problem := fmt.Sprintf("farm %q of route %s has no members", r.Farm, proxyRoute(r).Label())
+	problem := fmt.Sprintf("farm %q of route %s has no members", r.Farm, r.ProxyRoute().Label())
 	remedy := "use one of the existing farms: " + strings.Join(names[:min(len(names), 8)], ", ")
 	if suggestion := spelling.Nearest(r.Farm, names); suggestion != "" {
 		remedy = fmt.Sprintf("did you mean %q?", suggestion)
@@ -219,7 +219,7 @@ func sessionWarnings(cfg *config.Config) (all []string) {
 				"requests, so sessions are not sticky: the application's cookie does not identify "+
 				"a member. Add \"addSession\" at the end of the chain and use bySession without a "+
 				"cookie name",
-				proxyRoute(r).Label(), step))
+				r.ProxyRoute().Label(), step))
 		}
 	}
 	return all

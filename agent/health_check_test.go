@@ -124,7 +124,7 @@ to = "http://other/y"
 	if d := cmp.Diff(want, farmLayout(f.config.Load()), cmpopts.EquateEmpty()); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if r := proxyRoute(f.config.Load().Route[1]); r.To != "/y" || r.Farm != "other" {
+	if r := f.config.Load().Route[1].ProxyRoute(); r.To != "/y" || r.Farm != "other" {
 		t.Errorf("the route that rewrites is %+v", r)
 	}
 	f.run() // and ends

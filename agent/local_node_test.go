@@ -86,7 +86,7 @@ func TestConfigReachesTheSnapshot(t *testing.T) {
 	if len(farm.Prepared) != 1 {
 		t.Errorf("prepared for the farm are %v, want its one chain", farm.Prepared)
 	}
-	if got := proxyRoute(route[0]).ErrorOn; len(got) != 1 || got[0] != 503 {
+	if got := route[0].ProxyRoute().ErrorOn; len(got) != 1 || got[0] != 503 {
 		t.Errorf("error_on is %v", got)
 	}
 }

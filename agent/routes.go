@@ -130,18 +130,6 @@ func (rs *proxyConfigurer) pruneTLSConfigs(site *proxy.Site) {
 	rs.tlsConfigs = slices.DeleteFunc(rs.tlsConfigs, func(c *tls.Config) bool { return !slices.Contains(used, c) })
 }
 
-func proxyRoute(r config.Route) proxy.Route {
-	if r.Farm == "" && r.InheritedFarms == nil {
-		r.Chain = nil // the default chain must not replace the chain of the enclosing route
-	}
-	return proxy.Route{
-		Name: r.Name, Listen: r.Listen, When: r.When, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
-		Host: r.Host, Path: r.Path, Files: r.Files, Farm: r.Farm, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty,
-		RetryOn: r.RetryOn, ErrorOn: r.ErrorOn, Hedge: r.Hedge, NoHedge: r.NoHedge,
-		PathRegex: r.PathRegex, HostRegex: r.HostRegex,
-	}
-}
-
 func closeAll[C io.Closer](all []C) {
 	for _, c := range all {
 		_ = c.Close()
@@ -161,7 +149,7 @@ func (rs *proxyConfigurer) proxyOrigin(s *localOrigin) *proxy.Origin {
 func baseSite(cfg *config.Config) (*proxy.Site, error) {
 	list := make([]proxy.Route, 0, len(cfg.Route))
 	for _, r := range cfg.Route {
-		list = append(list, proxyRoute(r))
+		list = append(list, r.ProxyRoute())
 	}
 	table, err := proxy.NewRoutes(list)
 	if err != nil {

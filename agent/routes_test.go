@@ -102,7 +102,7 @@ max_line = "1200B"
 	if err != nil || again.Physicals["x"].TLS != x {
 		t.Errorf("the same file gives another identity, %v", err)
 	}
-	if got := proxyRoute(cfg.Route[0]).RetryOn; len(got) != 1 || got[0] != 502 {
+	if got := cfg.Route[0].ProxyRoute().RetryOn; len(got) != 1 || got[0] != 502 {
 		t.Errorf("retry_on is %v", got)
 	}
 	next := *cfg

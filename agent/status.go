@@ -43,7 +43,7 @@ func (a *Agent) statusInfo() (*node.Snapshot, status.Info) {
 	}
 	a.components.AddStatus(&info, time.Now())
 	for _, r := range cfg.Route {
-		name := proxyRoute(r).Label()
+		name := r.ProxyRoute().Label()
 		totals := a.metrics.Route(name)
 		if r.InheritedFarms != nil {
 			r.Farm = r.InheritedFarms[0]

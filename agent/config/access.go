@@ -74,11 +74,7 @@ func (p *parser) checkAccess() {
 func (p *parser) routingSite() (*proxy.Site, error) {
 	var list []proxy.Route
 	for _, r := range p.cfg.Route {
-		list = append(list, proxy.Route{
-			Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When, Name: r.Name,
-			Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules, Farm: r.Farm, Chain: r.Chain,
-			PathRegex: r.PathRegex, HostRegex: r.HostRegex,
-		})
+		list = append(list, r.ProxyRoute())
 	}
 	routes, err := proxy.NewRoutes(list)
 	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path, Trusted: p.cfg.Proxy.TrustedProxies}

@@ -63,6 +63,19 @@ type Route struct {
 	NoHedge bool
 }
 
+// ProxyRoute returns the route as the proxy takes it.
+func (r Route) ProxyRoute() proxy.Route {
+	if r.Farm == "" && r.InheritedFarms == nil {
+		r.Chain = nil // the default chain must not replace the chain of the enclosing route
+	}
+	return proxy.Route{
+		Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When,
+		PathRegex: r.PathRegex, HostRegex: r.HostRegex, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
+		Farm: r.Farm, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty, RetryOn: r.RetryOn, ErrorOn: r.ErrorOn,
+		Hedge: r.Hedge, NoHedge: r.NoHedge,
+	}
+}
+
 func (p *parser) readRoute(s *section) {
 	r := Route{}
 	for _, it := range s.SplitStrings("host", `"www.example.com"`) {
@@ -440,9 +453,7 @@ func (r Route) respondsDirectly() bool {
 	return r.Redirect != proxy.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
 }
 
-func (r Route) label() string {
-	return proxy.Route{Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files}.Label()
-}
+func (r Route) label() string { return r.ProxyRoute().Label() }
 
 // nameRoutes ensures that every route has a distinct label in logs and metrics.
 func (p *parser) nameRoutes() {

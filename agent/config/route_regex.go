@@ -3,8 +3,6 @@ package config
 import (
 	"regexp"
 	"strings"
-
-	"backhand/proxy"
 )
 
 // readRegex reads route.path_regex and route.host_regex. checkRegex validates them.
@@ -27,8 +25,7 @@ func (r *Route) usesCaptures(target string) bool {
 
 // checkRegex validates the route's regular expressions and a target that uses them.
 func (p *parser) checkRegex(s *section, r *Route) {
-	route := proxy.Route{PathRegex: r.PathRegex, HostRegex: r.HostRegex, To: r.To, Redirect: r.Redirect}
-	if key, err := route.CheckRegex(); err != nil {
+	if key, err := r.ProxyRoute().CheckRegex(); err != nil {
 		p.Wrong(s.LineOf(key), "route.%s: %v", key, err)
 	} else if problem := r.unmatchablePathRegex(); problem != "" {
 		p.Odd(s.LineOf("path_regex"), "route.path_regex probably never matches: %s", problem)
