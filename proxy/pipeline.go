@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/bits"
 	"net/netip"
 	"slices"
 	"strings"
@@ -47,12 +48,21 @@ func (c combination) choose(ls matchedRoutes) matchedRoutes {
 	return ls
 }
 
+// kinds returns the bit set of the kinds of rules that the routes have.
+func (ls matchedRoutes) kinds() (set uint64) {
+	for _, r := range ls {
+		set |= r.kinds
+	}
+	return set
+}
+
 // appendRules appends the access rules of guards and the other rules of routes, except for those
 // that list already has. The first numRouting guards are not inherited.
 func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting int) []*filter.Rule {
 	var buf [8]*route
-	known := list
-	for k := range ruleKinds {
+	known, kinds := list, routes.kinds()|guards.kinds()
+	for ; kinds != 0; kinds &= kinds - 1 {
+		k := bits.TrailingZeros64(kinds)
 		kind, candidates, chosen := &ruleKinds[k], routes, buf[:0]
 		if kind.combine == inheritedRoutes {
 			candidates = guards[min(numRouting, len(guards)):]
@@ -80,8 +90,7 @@ func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting i
 // follows the routes of a request. It returns nil if there are none, and skips invalid ones.
 func outerRules(from string, settings Route) matchedRoutes {
 	r := &route{Route: settings}
-	r.compileFilters(from)
-	if !slices.ContainsFunc(r.rules, func(rule *filter.Rule) bool { return rule != nil }) {
+	if r.compileFilters(from); r.kinds == 0 {
 		return nil
 	}
 	return matchedRoutes{r}

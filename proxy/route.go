@@ -97,6 +97,7 @@ type route struct {
 	ownCondition string          // When without the regular expressions
 	template     *rewrite.Target // To or Redirect if it uses them; else nil
 	rules        []*filter.Rule  // by index in ruleKinds; nil for a kind that it lacks
+	kinds        uint64          // the indexes in rules that are not nil, as a bit set
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few

@@ -25,8 +25,8 @@ type ruleKind struct {
 	compile func(r *ruleInput) (filter.Filter, bool)
 }
 
-// ruleKinds lists the kinds of rules in order of execution. The rules of a request, Explain,
-// Bypasses and AccessDigests are all derived from it.
+// ruleKinds lists the kinds of rules, at most 64, in order of execution. The rules of a request,
+// Explain, Bypasses and AccessDigests are all derived from it.
 var ruleKinds = []ruleKind{
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
@@ -133,6 +133,7 @@ func (r *route) compileFilters(from string) []error {
 	for k, kind := range ruleKinds {
 		if f, isSet := kind.compile(&in); isSet {
 			r.rules[k] = &filter.Rule{Filter: f, Setting: kind.setting, From: from, Access: kind.access}
+			r.kinds |= 1 << k
 		}
 	}
 	return in.errs
