@@ -120,12 +120,12 @@ func (p *parser) readClientHeader(s *section) string {
 	const key, example = "real_ip_header", `"CF-Connecting-IP"`
 	name, ok := s.String(key, example)
 	name = strings.TrimSpace(name)
-	usable := []h1.ID{h1.Unknown, h1.XForwardedFor, h1.XForwardedOther}
+	usable := []h1.ID{h1.Unknown, h1.XForwardedFor, h1.XForwardedOther, h1.Forwarded}
 	switch {
 	case !ok:
 	case name == "" || !isAlnumOr(name, "-") || !slices.Contains(usable, h1.IDOf(name)):
 		p.Wrong(s.LineOf(key),
-			"%s is %q: use the name of a header that contains only addresses, such as %s",
+			"%s is %q: use Forwarded or a header that contains only addresses, such as %s",
 			s.FullKey(key), name, example)
 	case !s.Has("trusted_proxies"):
 		p.Odd(s.LineOf(key), "%s is accepted only from trusted proxies: add their networks to "+

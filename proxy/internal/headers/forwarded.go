@@ -2,6 +2,7 @@ package headers
 
 import (
 	"bytes"
+	"cmp"
 	"hash/maphash"
 	"net/netip"
 	"slices"
@@ -24,15 +25,40 @@ type Forwarding struct {
 }
 
 // Init fills in f for a request from peer. Forwarding headers count only if peer is a trusted
-// proxy.
+// proxy. clientHeader is in lower case.
 func (f *Forwarding) Init(
 	req *h1.Request, peer netip.Addr, scheme string, trusted []netip.Prefix, clientHeader string,
 ) {
 	*f = Forwarding{Client: peer, peer: peer, Proto: scheme, Host: UnsafeString(req.Host)}
 	f.PeerTrusted = ContainsAddr(trusted, peer)
-	if f.PeerTrusted {
+	switch {
+	case !f.PeerTrusted:
+	case clientHeader == "forwarded":
+		f.adoptForwarded(&req.Section, trusted)
+	default:
 		f.adoptTrusted(&req.Section, trusted, clientHeader)
 	}
+}
+
+// adoptForwarded reads the headers of a trusted proxy that reports the client in Forwarded. Such a
+// proxy may pass on the client's own X-Forwarded-For, so that header is never used. The element
+// that names the client also gives the scheme and host, because a trusted proxy wrote it.
+func (f *Forwarding) adoptForwarded(s *h1.Section, trusted []netip.Prefix) {
+	f.Proto, f.Host = forwardedProtoHost(Values(s, h1.XForwardedProto), nil, f.Proto, f.Host,
+		Values(s, h1.XForwardedHost))
+	elements, texts := rfc7239.ParseTail(Values(s, h1.Forwarded))
+	for i, e := range slices.Backward(elements) {
+		f.Proto, f.Host, f.elements = knownProto(e.Proto, f.Proto), cmp.Or(e.Host, f.Host), texts[i:]
+		addr, ok := rfc7239.ParseNode(e.For)
+		if !ok {
+			break
+		}
+		f.Client, f.ForwardedFor = addr, append(f.ForwardedFor, addr.String())
+		if !ContainsAddr(trusted, addr) {
+			break
+		}
+	}
+	slices.Reverse(f.ForwardedFor)
 }
 
 // adoptTrusted reads a trusted proxy's headers: clientHeader first, then X-Forwarded-*, then

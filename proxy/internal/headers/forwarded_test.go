@@ -2,6 +2,7 @@ package headers
 
 import (
 	"bufio"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -80,6 +81,28 @@ var forwardingCases = []forwardingCase{
 		"192.0.2.7", "192.0.2.7, 10.9.0.1", "http", "example.com",
 		"for=192.0.2.7, for=10.9.0.1;host=example.com;proto=http",
 	},
+}
+
+func TestForwardedAsClientHeader(t *testing.T) {
+	trusted := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/16")}
+	for forwarded, want := range map[string]string{
+		"for=192.0.2.7;proto=https;host=a":                   "192.0.2.7 [192.0.2.7] https a",
+		"for=192.0.2.7;proto=https, for=10.9.0.2;proto=http": "192.0.2.7 [192.0.2.7 10.9.0.2] https example.com",
+		"for=1.2.3.4;proto=https;host=a, for=192.0.2.7":      "192.0.2.7 [192.0.2.7] http example.com",
+		`for="1.2.3.4, for="[2001:db8::7]:80"`:               "2001:db8::7 [2001:db8::7] http example.com",
+		"for=1.2.3.4, for=unknown":                           "10.9.0.1 [] http example.com",
+		"":                                                   "10.9.0.1 [] http example.com",
+	} {
+		var f Forwarding
+		req := requestOf("X-Forwarded-For: 1.2.3.4", "Forwarded: "+forwarded)
+		f.Init(req, netip.MustParseAddr("10.9.0.1"), "http", trusted, "forwarded")
+		if got := fmt.Sprintf("%v %v %s %s", f.Client, f.ForwardedFor, f.Proto, f.Host); got != want {
+			t.Errorf("%s: got %s, want %s", forwarded, got, want)
+		}
+		if sent := string(f.Append(nil, "by")); strings.Contains(sent, "1.2.3.4") {
+			t.Errorf("%s: the member receives the client's claim: %s", forwarded, sent)
+		}
+	}
 }
 
 func TestForwarding(t *testing.T) {

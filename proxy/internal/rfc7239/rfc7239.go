@@ -4,6 +4,7 @@ package rfc7239
 import (
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -23,6 +24,39 @@ func Parse(lines []string) ([]Element, error) {
 		out = append(out, e)
 	}
 	return out, nil
+}
+
+// ParseTail parses the elements that follow the last malformed one, and also returns their text. It
+// reads from the right, so that a client cannot hide a proxy's element behind an open quote.
+func ParseTail(lines []string) (elements []Element, texts []string) {
+	for rest := strings.Join(lines, ","); rest != ""; {
+		comma := lastUnquotedComma(rest)
+		if text := strings.Trim(rest[comma+1:], " \t"); text != "" {
+			e, err := parseElement(text)
+			if err != nil {
+				break
+			}
+			elements, texts = append(elements, e), append(texts, text)
+		}
+		rest = rest[:max(comma, 0)]
+	}
+	slices.Reverse(elements)
+	slices.Reverse(texts)
+	return elements, texts
+}
+
+// lastUnquotedComma returns the index of the comma before the last element of s, or -1.
+func lastUnquotedComma(s string) int {
+	quoted := false
+	for i := len(s) - 1; i >= 0; i-- {
+		switch {
+		case s[i] == ',' && !quoted:
+			return i
+		case s[i] == '"' && (i-len(strings.TrimRight(s[:i], `\`)))%2 == 0:
+			quoted = !quoted
+		}
+	}
+	return -1
 }
 
 // Split splits s at unquoted commas and omits empty elements (RFC 9110, section 5.6.1.2).

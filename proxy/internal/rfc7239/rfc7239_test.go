@@ -1,6 +1,7 @@
 package rfc7239
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -39,9 +40,17 @@ func FuzzForwarded(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
+		// No text from a client changes the element that a proxy appends.
+		tail, _ := ParseTail([]string{s, `for="[::1]";host="a,\"\\"`})
+		if n := len(tail); n == 0 || tail[n-1] != (Element{For: "[::1]", Host: `a,"\`}) {
+			t.Fatalf("%q and a proxy's element give %+v", s, tail)
+		}
 		list, err := Parse([]string{s})
 		if err != nil {
 			return
+		}
+		if !slices.Equal(tail[:len(tail)-1], list) {
+			t.Errorf("%q is %+v from the left and %+v from the right", s, list, tail)
 		}
 		if n := len(Split(s)); n != len(list) {
 			t.Errorf("%q: %d elements of %d", s, len(list), n)
