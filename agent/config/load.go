@@ -110,7 +110,7 @@ type parser struct {
 
 	// The parsed tables give line numbers to the cross-table checks. The slices are parallel to
 	// those in cfg.
-	statusTable                          *section
+	statusTable, proxyTable              *section
 	nodeTable, gossipTable               *section
 	heartbeatTable                       *section // nil if absent
 	agentCheckTable                      *section // nil if absent
@@ -149,7 +149,8 @@ func (p *parser) parse(top *section) {
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)
 	p.readLog(top.Section("log"))
-	p.readProxy(top.Section("proxy"))
+	p.proxyTable = top.Section("proxy")
+	p.readProxy(p.proxyTable)
 	p.readHeartbeat(top.Section("heartbeat"))
 	p.readAgentCheck(top.Section("agent_check"))
 	p.readAthena(top.Section("athena"))
@@ -222,6 +223,7 @@ func (p *parser) addWarnings() {
 	p.warnChains()
 	p.warnPatternLikeValues()
 	p.warnMisplacedSettings()
+	p.warnForgeableClients()
 	for i, r := range p.cfg.Route {
 		p.warnRoute(p.routeTables[i], r)
 	}
