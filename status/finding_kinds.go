@@ -26,7 +26,7 @@ func findingHeadline(kind string) string {
 var findingKinds = []findingKind{
 	{
 		name:    "access",
-		meaning: "A request can bypass an access rule because another route matches first.",
+		meaning: "A request can bypass an access rule, or a file of networks is empty.",
 		fix:     "Follow the warning that `backhand check` prints. See [security](security.md).",
 	},
 	{

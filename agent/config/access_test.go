@@ -161,10 +161,61 @@ func TestNetworksFromFiles(t *testing.T) {
 	}
 }
 
+func TestNetworkFileWarnings(t *testing.T) {
+	hosts := strings.Repeat("192.0.2.1\n", maxCheckedAddresses)
+	for text, want := range map[string]string{
+		"10.0.0.0/8\n192.0.2.7/0":            `f:3: route.deny: /a.txt:2 has "192.0.2.7/0", which matches all`,
+		"192.0.2.0":                          "which is a single address",
+		"0.0.0.0":                            "matches no client",
+		"192.0.2.7;192.0.2.9":                "/a.txt:1 has an address after a semicolon",
+		"192.0.2.7 ; 192.0.2.9; ::1 # three": "after a semicolon",
+		"":                                   "/a.txt is empty",
+		"\ufeff\r\n":                         "/a.txt is empty",
+		hosts + "192.0.2.7/0":                "matches all",
+		hosts + "192.0.2.0":                  "",
+		"# nothing yet":                      "",
+		"; 192.0.2.9\n192.0.2.0/24 ; SBL1\n192.0.2.7; # 192.0.2.8\n::1 ; ::2 was wrong": "",
+	} {
+		c, err := withRoutes(t, "path = '/', farm = 'web', deny = '/a.txt'", "", map[string]string{"/a.txt": text})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(c.Warnings, "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestTrustInTheInternetIsReported(t *testing.T) {
+	const site, trusted = "path = '/', farm = 'web'", "[proxy]\ntrusted_proxies = "
+	const office = site + ", allow = '192.0.2.0/24'"
+	for _, tc := range []struct{ routes, rest, want string }{
+		{office, trusted + "['10.0.0.0/8', '0.0.0.0/0']", "f:10: proxy.trusted_proxies has 0.0.0.0/0, so " +
+			"clients on the Internet can claim any address and bypass route.allow in line 3"},
+		{office, trusted + "['0.0.0.0/1', '128.0.0.0/1']", "has 0.0.0.0/1"},
+		{office, trusted + "'172.0.0.0/8'", "has 172.0.0.0/8"},
+		{site + ", deny = '192.0.2.1'", trusted + "'2000::/3'", "route.deny"},
+		{site + ", rate = '1/s'", trusted + "'::/0'", "route.rate"},
+		{site + ` | when = 'client in ["::1"]', answer = 403`, trusted + "'::/0'", "route.when in line 4"},
+		{office, "proxy_protocol = '0.0.0.0/0'", "listen.proxy_protocol has 0.0.0.0/0"},
+		{office, trusted + "['10.0.0.0/8', '127.0.0.0/8', 'fc00::/7', '104.16.0.0/13', '2a06:98c0::/29']", ""},
+		{site + ` | when = 'path == "/client"', answer = 403`, trusted + "'::/0'", ""},
+		{"listen = 8443, farm = 'web', rate = '1/s'", "proxy_protocol = '0.0.0.0/0'" + tlsListener, ""},
+	} {
+		c, err := withRoutes(t, tc.routes, tc.rest, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Access.Warnings); !strings.Contains(got, tc.want) || (got == "[]") != (tc.want == "") {
+			t.Errorf("%s with %s: got %s, want %q", tc.routes, tc.rest, got, tc.want)
+		}
+	}
+}
+
 func FuzzNetworkFile(f *testing.F) {
 	f.Add([]byte("# office\r\n192.0.2.0/24 ; a\n::1\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		networks, _ := parseNetworkFile("f", text)
+		networks := new(parser).parseNetworkFile("f", string(text)).networks
 		if slices.ContainsFunc(networks, func(n netip.Prefix) bool { return !n.IsValid() || n != n.Masked() }) {
 			t.Errorf("%q gives %v", text, networks)
 		}

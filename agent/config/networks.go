@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"backhand/agent/config/internal/document"
-	"backhand/gossip/node"
 )
 
 // parseNetwork parses a CIDR network, or an IP address as a single-address network.
@@ -61,8 +60,8 @@ func (p *parser) parseNetworks(key string, items []document.Item) (out []netip.P
 			}
 			if isTemplate(it.Text) {
 				x = p.env.widenToInterfaceNetwork(x)
-			} else {
-				p.warnNetwork(key, it, x)
+			} else if odd := p.describeOddNetwork(key, it.Text, x); odd != "" {
+				p.Odd(it.Line, "%s has %s", key, odd)
 			}
 			out, lines = append(out, x), append(lines, it.Line)
 		}
@@ -107,99 +106,23 @@ func networkHint(s string) string {
 	return `use a value such as "10.58.4.0/24"`
 }
 
-// warnNetwork warns about a network that is much smaller or larger than it appears.
-func (p *parser) warnNetwork(key string, it document.Item, x netip.Prefix) {
+// describeOddNetwork returns a warning if x, which was written as text in the setting key, is much
+// smaller or larger than it appears. Otherwise it returns "".
+func (p *parser) describeOddNetwork(key, text string, x netip.Prefix) string {
 	a := x.Addr()
-	switch bare := x.IsSingleIP() && !strings.Contains(it.Text, "/"); {
-	case x.Bits() == 0 && strings.Trim(it.Text, "0.:/[]") != "":
-		p.Odd(it.Line, "%s has %q, which matches all addresses: "+
-			"put the network's prefix length after the /, or use %q if this is intended", key,
-			it.Text, x)
+	switch bare := x.IsSingleIP() && !strings.Contains(text, "/"); {
+	case x.Bits() == 0 && strings.Trim(text, "0.:/[]") != "":
+		return fmt.Sprintf("%q, which matches all addresses: "+
+			"put the network's prefix length after the /, or use %q if this is intended", text, x)
 	case !bare:
 	// The unspecified address matches clients of a Unix socket.
 	case a.IsUnspecified() && p.hasUnixListener && (key == "proxy.trusted_proxies" || key == "listen.proxy_protocol"):
 	case a.IsUnspecified():
-		p.Odd(it.Line, "%s has %q, a single address that matches no client: "+
-			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, key, it.Text, a)
-	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(it.Text, "::"):
-		p.Odd(it.Line, "%s has %q, which is a single address, not a network: "+
-			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, key, it.Text,
-			x)
+		return fmt.Sprintf("%q, a single address that matches no client: "+
+			`use a network such as "10.58.4.0/24", or "%v/0" for all addresses`, text, a)
+	case a.Is4() && a.As4()[3] == 0 || strings.HasSuffix(text, "::"):
+		return fmt.Sprintf("%q, which is a single address, not a network: "+
+			`add a prefix length, as in "10.58.4.0/24", or use %q if this is intended`, text, x)
 	}
-}
-
-// networkFile is the result of reading a file of networks.
-type networkFile struct {
-	networks []netip.Prefix
-	err      error
-}
-
-// readClientNetworks reads route.allow or route.deny, in which an entry that begins with a slash
-// names a file of networks. ok is false if a file cannot be used, and the route must then refuse
-// all clients. The result is nil only if the setting is absent.
-func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Prefix, ok bool) {
-	if s.Get(key); !s.Has(key) {
-		return nil, true
-	}
-	var inline, files []document.Item
-	for _, it := range s.Strings(key, `"10.58.4.0/24"`) {
-		if strings.HasPrefix(it.Text, "/") {
-			files = append(files, it)
-		} else {
-			inline = append(inline, it.Split()...)
-		}
-	}
-	networks, _ = p.parseNetworks(s.FullKey(key), inline)
-	ok = true
-	for _, it := range files {
-		f := p.readNetworkFile(it.Text)
-		switch {
-		case f.err != nil:
-			ok = false
-			a := Absent{What: s.FullKey(key) + " " + it.Text, Closes: "the route rejects all clients"}
-			p.reportAbsent(it.Line, a, "%s: %v: correct the file or its path", s.FullKey(key), f.err)
-		case networks == nil:
-			networks = f.networks // shared, so that the proxy indexes a file only once
-		default:
-			networks = slices.Concat(networks, f.networks)
-		}
-	}
-	if networks == nil {
-		networks = []netip.Prefix{}
-	}
-	return networks, ok
-}
-
-func (p *parser) readNetworkFile(name string) networkFile {
-	f, known := p.networkFiles[name]
-	if known {
-		return f
-	}
-	var text []byte
-	if text, f.err = p.env.ReadFile(name); f.err == nil {
-		f.networks, f.err = parseNetworkFile(name, text)
-	}
-	p.networkFiles[name] = f
-	return f
-}
-
-// parseNetworkFile reads one address or network per line. # and ; begin a comment.
-func parseNetworkFile(name string, text []byte) (networks []netip.Prefix, _ error) {
-	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(node.PlainText(text)))
-	number := 0
-	for line := range strings.Lines(lines) {
-		number++
-		if i := strings.IndexAny(line, "#;"); i >= 0 {
-			line = line[:i]
-		}
-		if line = strings.TrimSpace(line); line == "" {
-			continue
-		}
-		n, err := parseNetwork(line)
-		if err != nil { // the line is not quoted, because the wrong file may hold secrets
-			return nil, fmt.Errorf("%s:%d is not an address or a network such as 192.0.2.0/24", name, number)
-		}
-		networks = append(networks, n)
-	}
-	return slices.Clip(networks), nil
+	return ""
 }
