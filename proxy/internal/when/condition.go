@@ -33,6 +33,7 @@ type predicate struct {
 	accepts  func(value string) bool // applies the comparison to one value of the subject
 	pattern  string                  // the comparison as a regular expression
 	networks []netip.Prefix          // set if the predicate tests the client's address
+	alias    *Alias                  // set if the predicate tests the path of an Alias
 }
 
 // All returns the conjunction of parts, which is true if there are none.

@@ -30,7 +30,19 @@ func (s *Solver) findString(all []constraint, likely []string, isPath bool) (str
 	}
 	automata := s.newAutomata(all)
 	symbols := representativeSymbols(automata, isPath)
-	queue := []candidate{{states: make([]nfaState, len(automata))}}
+	start := candidate{states: make([]nfaState, len(automata))}
+	if i := slices.IndexFunc(all, func(c constraint) bool { return c.alias != nil }); i >= 0 {
+		// The two paths differ only in their beginnings, so the search starts after these.
+		start.text = all[i].alias.From
+		for i, a := range automata {
+			beginning := start.text
+			if a.alias != nil {
+				beginning = a.alias.To
+			}
+			start.states[i] = a.advance(nfaState{}, beginning)
+		}
+	}
+	queue := []candidate{start}
 	seen := map[string]bool{}
 	states := make([]nfaState, len(automata))
 	var key []byte

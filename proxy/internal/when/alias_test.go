@@ -1,0 +1,24 @@
+package when
+
+import "testing"
+
+func TestSolveWithAnAlias(t *testing.T) {
+	alias := &Alias{From: "/en", To: "/site", Host: "b.test"}
+	for _, tc := range []struct{ first, second, want string }{
+		{`path endsWith ".php"`, `path startsWith "/site/admin/"`, "/en/admin/.php"},
+		{`path != "/en/ä"`, `path matches "^/site/[äö]$"`, "/en/%C3%B6"},
+		{`host == "a.test"`, `host == "b.test" && path == "/site"`, "/en"},
+		{`path contains "a"`, `host == "a.test"`, ""},
+		{`path startsWith "/en/a"`, `path startsWith "/site/b"`, ""},
+	} {
+		first, err1 := Compile(tc.first)
+		second, err2 := Compile(tc.second)
+		if err1 != nil || err2 != nil {
+			t.Fatal(err1, err2)
+		}
+		r, verdict := new(Solver).Solve(All(Matches("path", "^/en"), first, alias.Condition(second)), nil)
+		if tc.want == "" && verdict != Impossible || tc.want != "" && (verdict != Found || r.Path != tc.want) {
+			t.Errorf("%s and %s: got %+v with verdict %d, want %q", tc.first, tc.second, r, verdict, tc.want)
+		}
+	}
+}
