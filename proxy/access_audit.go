@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/redirect"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
@@ -25,6 +26,9 @@ type Bypass struct {
 	Inheritable bool
 	// Example is such a request, as in "GET http://example.com/cart".
 	Example string
+	// Destination is set if the requests have other URLs than those of the route, but reach the
+	// same place, as in `/admin on farm "web"`.
+	Destination string
 	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
 	// example is then approximate.
 	Unproven bool
@@ -46,7 +50,7 @@ const (
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
 func (s *Site) Bypasses() (all []Bypass) {
-	a := accessAudit{site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{}}
+	a := newAccessAudit(s)
 	for _, p := range s.Routes.list() {
 		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
@@ -59,6 +63,7 @@ func (s *Site) Bypasses() (all []Bypass) {
 			}
 		}
 		a.checkOtherHostsAndPorts(p, kinds)
+		a.checkDestinations(p)
 		all = append(all, a.found...)
 	}
 	return all
@@ -113,11 +118,15 @@ func auditKindsOf(r *route) (kinds []auditKind) {
 
 // replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
 func replacesRoute(r, p *route) bool {
-	restricts := slices.ContainsFunc(r.rules, func(rule *filter.Rule) bool { // to known clients
-		return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
-	})
-	return samePaths(r, p) && (restricts || r.Farm == "" && r.isTerminal == p.isTerminal)
+	return samePaths(r, p) && (admitsKnownClients(r) || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
+
+// isForKnownClients reports whether a rule, which may be nil, refuses every unknown client.
+func isForKnownClients(rule *filter.Rule) bool {
+	return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
+}
+
+func admitsKnownClients(r *route) bool { return slices.ContainsFunc(r.rules, isForKnownClients) }
 
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
 func (k auditKind) stillApplies(r, p *route) bool {
@@ -127,17 +136,48 @@ func (k auditKind) stillApplies(r, p *route) bool {
 	case k == otherRules || k.combinesBy(inheritedRoutes):
 		return replacesRoute(r, p)
 	}
-	return k.isSet(r) && (k.combinesBy(routesInEffect) && withinPaths(r, p) ||
-		r.rules[k].Filter.(filter.Guard).Identity() == p.rules[k].Filter.(filter.Guard).Identity())
+	return k.isSet(r) && (k.combinesBy(routesInEffect) && withinPaths(r, p) || k.hasSameRule(r, p))
+}
+
+// hasSameRule reports whether two routes with an access rule of the kind admit the same requests.
+func (k auditKind) hasSameRule(r, p *route) bool {
+	return r.rules[k].Filter.(filter.Guard).Identity() == p.rules[k].Filter.(filter.Guard).Identity()
 }
 
 // accessAudit is the state of one call of Bypasses.
 type accessAudit struct {
 	site           *site
 	solver         when.Solver
+	notStatusPage  *when.Condition
 	conditions     map[*route]*when.Condition // see matchCondition
 	pathConditions map[*route]*when.Condition
 	found          []Bypass // for the current route
+
+	entrances      []entrance                  // nil if no route rewrites and no farm has a fallback
+	entranceScopes scopeIndex                  // a scope's index is that of its entrance
+	samples        map[[2]*route]*when.Request // see sampleRequest
+	keptMatches    map[[2]*route]bool          // see keepsMatch
+}
+
+func newAccessAudit(s *Site) *accessAudit {
+	a := &accessAudit{
+		site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{},
+		samples: map[[2]*route]*when.Request{}, keptMatches: map[[2]*route]bool{}, notStatusPage: when.All(),
+	}
+	if s.StatusPath != "" {
+		a.site.normalStatusPath = urlpath.Normalize(s.StatusPath) // also without Site.Status
+		a.notStatusPage = when.Not(prefixCondition(a.site.normalStatusPath))
+	}
+	a.site.Listeners = nil
+	for _, toHTTPS := range [...]bool{false, true} { // examples are clearer on the first
+		for _, l := range s.Listeners {
+			if l.ToHTTPS == toHTTPS {
+				a.site.Listeners = append(a.site.Listeners, l)
+			}
+		}
+	}
+	a.indexEntrances()
+	return a
 }
 
 // bypassQuery asks whether requests that meet a condition reach servedBy without a rule of
@@ -180,8 +220,19 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 		return
 	}
 	farms, fallback := a.site.Routes.farmsOf(p), a.site.defaultOrigin
+	if p.isTerminal && p.Farm == "" && !refusesPath(p) { // its requests reach no farm
+		farms, fallback = nil, nil
+		for _, heir := range a.site.Routes.servingRoutes(p) {
+			farms = append(farms, heir.Farm)
+		}
+	}
 	slices.Sort(farms)
-	others := slices.DeleteFunc(a.site.Routes.scopes().overlapping(p), func(o *route) bool {
+	overlapping := a.site.Routes.scopes().overlapping(p)
+	servesAll := func(o *route) bool { return o.Farm != "" && routeCovers(o, p) }
+	if fallback != nil && !slices.Contains(farms, fallback.Farm) && (p.Farm != "" || slices.ContainsFunc(overlapping, servesAll)) {
+		fallback = nil // the rule protects other farms
+	}
+	others := slices.DeleteFunc(overlapping, func(o *route) bool {
 		_, found := slices.BinarySearch(farms, o.Farm)
 		return !found
 	})
@@ -197,7 +248,7 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 			if !k.inheritable() {
 				continue
 			}
-			if fallback != nil && (slices.Contains(farms, fallback.Farm) || p.Farm == "" && farms == nil) {
+			if fallback != nil {
 				a.runQuery(bypassQuery{k, p, nil, l, "", outside, true})
 			}
 			for _, o := range others {
@@ -233,45 +284,100 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 	if pr.servedBy != nil {
 		b.By = pr.servedBy.index
 	}
-	settings := pr.kind.settingsOf(pr.protected)
-	known := slices.IndexFunc(a.found, func(o Bypass) bool {
-		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable
-	})
-	isOther := func(o Bypass) bool { return !o.Inheritable }
-	if len(a.found) == maxBypasses || isOther(b) && slices.ContainsFunc(a.found, isOther) ||
-		known >= 0 && slices.Contains(a.found[known].Settings, settings[0]) {
+	if b.Settings = pr.kind.settingsOf(pr.protected); a.isKnown(b) {
 		return
 	}
-	req, verdict := a.findRequest(pr)
-	switch {
-	case verdict == when.Impossible:
-	case known >= 0:
-		a.found[known].Settings = append(a.found[known].Settings, settings...)
-	default:
-		b.Settings, b.Example, b.Unproven = settings, describeRequest(req, pr.listener), verdict == when.Unknown
-		a.found = append(a.found, b)
+	if req, verdict := a.findRequest(pr); verdict != when.Impossible {
+		b.Example, b.Unproven = describeRequest(req, pr.listener), verdict == when.Unknown
+		a.record(b)
 	}
+}
+
+// isKnown reports whether a bypass like b has been found, or enough others have.
+func (a *accessAudit) isKnown(b Bypass) bool {
+	return len(a.found) == maxBypasses || slices.ContainsFunc(a.found, func(o Bypass) bool {
+		return o.Inheritable == b.Inheritable && (!b.Inheritable ||
+			o.By == b.By && o.Elsewhere == b.Elsewhere && slices.Contains(o.Settings, b.Settings[0]))
+	})
+}
+
+// record adds a bypass, or adds its settings to one with the same example.
+func (a *accessAudit) record(b Bypass) {
+	i := slices.IndexFunc(a.found, func(o Bypass) bool {
+		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable && o.Example == b.Example
+	})
+	if i < 0 {
+		a.found = append(a.found, b)
+	} else {
+		a.found[i].Settings = append(a.found[i].Settings, b.Settings...)
+	}
+}
+
+// route returns the routes that match a request.
+func (a *accessAudit) route(req *when.Request, l Listener) matchedRoutes {
+	return a.site.Routes.find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
 }
 
 func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
 	goals, hints := a.initialGoals(pr)
+	hasAlias := false
 	for range maxSolverAttempts {
 		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict != when.Found {
 			return req, verdict
 		}
-		path := req.Path
-		ls := a.site.Routes.find(nil, routeSearch{port: pr.listener.Port, host: req.Host, req: req}, path, 0)
-		req.Path = path
-		obstacle := a.findObstacle(pr, ls)
-		if obstacle == nil {
-			if pr.servedBy != nil && !slices.Contains(ls, pr.servedBy) {
-				break // a route with path parameters, which matchCondition only approximates
-			}
+		ls := a.route(req, pr.listener)
+		if obstacle := a.findObstacle(pr, ls); obstacle != nil {
+			goals = append(goals, when.Not(a.blockedBy(obstacle, pr, req.Host)))
+			continue
+		}
+		if pr.servedBy != nil && !slices.Contains(ls, pr.servedBy) {
+			break // a route with path parameters, which matchCondition only approximates
+		}
+		if !pr.kind.inheritable() {
 			return req, when.Found
 		}
-		goals = append(goals, when.Not(a.blockedBy(obstacle, pr, req.Host)))
+		if goal := a.avoidPlainHTTP(req, pr.listener, ls); goal != nil {
+			goals = append(goals, goal)
+			continue
+		}
+		if !a.isStoppedAtDestination(req, pr.listener, ls, pr.protected.rules[pr.kind], "") {
+			return req, when.Found
+		}
+		if hasAlias {
+			return nil, when.Impossible
+		}
+		// A rewrite leads this request back to the rule. Look for one that it leads elsewhere.
+		routing, _ := ls.split()
+		d, _ := routing.terminal().destinationOf(req.Host, req.Path, "")
+		alias := aliasBetween(req.Path, d.path)
+		goals, hasAlias = append(goals, beginsWith(alias.From), when.Not(alias.Condition(a.pathCondition(pr.protected)))), true
 	}
 	return req, when.Unknown
+}
+
+// needsTLS reports whether a rule refuses or redirects the request because it lacks TLS.
+func needsTLS(rule *filter.Rule, req *when.Request, l Listener) bool {
+	_, isRedirect := rule.Filter.(redirect.HTTPS)
+	return rule.Setting == "client_cert" && !l.TLS || (isRedirect || rule.Setting == "users") && req.Scheme == "http"
+}
+
+// avoidPlainHTTP returns nil if a request can pass its routes with its scheme and listener, and
+// otherwise a condition that excludes the cause. Such a request reaches no member.
+func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRoutes) *when.Condition {
+	routing, access := ls.split()
+	cause := when.All()
+	if !l.ToHTTPS || req.Scheme != "http" || len(ls) > 0 && len(ls[0].Listen) > 0 {
+		rules := appendRules(nil, routing, access, len(routing))
+		i := slices.IndexFunc(rules, func(rule *filter.Rule) bool { return needsTLS(rule, req, l) })
+		if i < 0 {
+			return nil
+		}
+		cause = a.matchCondition(ls.first(func(r *route) bool { return slices.Contains(r.rules, rules[i]) }))
+	}
+	if req.Scheme == "http" && a.mayBeHTTPS(l) {
+		return when.Any(overHTTPS, when.Not(cause))
+	}
+	return when.Not(cause)
 }
 
 // blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
@@ -351,13 +457,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if l := pr.listener; l.TLS || l.BehindTLS || l.ToHTTPS && pr.otherHostOrPort {
 		goals = append(goals, overHTTPS)
 	}
-	if a.site.StatusPath != "" {
-		goals = append(goals, when.Not(prefixCondition(urlpath.Normalize(a.site.StatusPath))))
-	}
-	if pr.kind.inheritable() && ruleKinds[pr.kind].setting == "allow" &&
-		len(pr.protected.Allow) > 0 && len(pr.protected.Allow) <= maxSolvedNetworks {
-		goals = append(goals, when.Not(when.ClientIn(pr.protected.Allow)))
-	}
+	goals = append(goals, a.notStatusPage, clientOutside(pr.kind, pr.protected))
 	by := cmp.Or(pr.servedBy, pr.protected)
 	if pr.host != "" {
 		goals = append(goals, hostCondition(pr.host))
@@ -374,13 +474,26 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 	if pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0 || pr.servedBy == nil {
 		hints["host"] = []string{"192.0.2.1"}
 	}
-	prefix := max(pr.protected.prefix, by.prefix) // one begins with the other
-	hints["path"] = []string{cmp.Or(prefix, "/"), prefix + "/x"}
-	sample := strings.NewReplacer("*", "x", "?", "x")
-	for _, f := range slices.Concat(pr.protected.files, by.files) {
-		hints["path"] = append(hints["path"], urlpath.Normalize(prefix+"/"+sample.Replace(f)))
-	}
+	hints["path"] = samplePaths(pr.protected, by)
 	return goals, hints
+}
+
+// samplePaths returns readable paths that may match two routes.
+func samplePaths(a, b *route) []string {
+	prefix := max(a.prefix, b.prefix) // one begins with the other
+	paths := []string{cmp.Or(prefix, "/"), prefix + "/x"}
+	for _, f := range slices.Concat(a.files, b.files) {
+		paths = append(paths, urlpath.Normalize(prefix+"/"+strings.NewReplacer("*", "x", "?", "x").Replace(f)))
+	}
+	return paths
+}
+
+// clientOutside returns the condition that a short allow list of p does not admit the client.
+func clientOutside(k auditKind, p *route) *when.Condition {
+	if k.inheritable() && ruleKinds[k].setting == "allow" && len(p.Allow) > 0 && len(p.Allow) <= maxSolvedNetworks {
+		return when.Not(when.ClientIn(p.Allow))
+	}
+	return when.All()
 }
 
 // matchCondition returns the condition that a request matches the route, apart from its port.

@@ -119,7 +119,10 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			for i, r := range list {
 				declared = declared || r.Inherit == InheritNothing && matches[i](q)
 			}
-			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, func(m Met) bool { return m.Key == "answer" }) {
+			refusesAll := func(m Met) bool {
+				return m.Key == "answer" || q.Scheme == "http" && (m.Key == "client_cert" || m.Key == "users")
+			}
+			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, refusesAll) {
 				continue
 			}
 			for i, r := range site.Routes.list() {

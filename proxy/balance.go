@@ -25,6 +25,7 @@ type decisionScratch struct {
 	tried          []*node.Member // excluded members
 	triedOrigins   []*Origin
 	routingCookies *routingCookies   // may be nil
+	request        *exchange         // see isFallbackClosed
 	pinnedConns    *pool.PinnedConns // of the client's connection; may be nil
 }
 
@@ -53,7 +54,7 @@ func (h *Handler) putScratch(s *decisionScratch) {
 	clear(s.triedOrigins[:cap(s.triedOrigins)])
 	s.candidates, s.tried, s.triedOrigins = s.candidates[:0], s.tried[:0], s.triedOrigins[:0]
 	s.req.Reset()
-	s.values, s.routingCookies, s.pinnedConns = headers.RequestValues{}, nil, nil
+	s.values, s.routingCookies, s.pinnedConns, s.request = headers.RequestValues{}, nil, nil, nil
 	h.scratchPool.Put(s)
 }
 
@@ -336,7 +337,8 @@ func (sc *decisionScratch) nextForward(d *decision, forwards []forwardStep) (for
 	return l, sc.canFollow(&l, forwards)
 }
 
-// canFollow reports whether a forward leads to a farm or URL that has not been tried.
+// canFollow reports whether a forward leads to a farm or URL that has not been tried, and that
+// the request may reach.
 func (sc *decisionScratch) canFollow(l *forwardStep, forwards []forwardStep) bool {
 	switch to := l.to; {
 	case to.IsZero(), len(forwards) == maxForwards:
@@ -344,7 +346,8 @@ func (sc *decisionScratch) canFollow(l *forwardStep, forwards []forwardStep) boo
 	case to.URL != nil:
 		return isForwardableURL(to.URL) && !slices.ContainsFunc(sc.tried, func(m *node.Member) bool { return m.Key == urlKey(to.URL) })
 	default:
-		return to.Farm != l.from.Name && !slices.ContainsFunc(forwards, func(l forwardStep) bool { return l.from.Name == to.Farm })
+		return to.Farm != l.from.Name && !slices.ContainsFunc(forwards, func(l forwardStep) bool { return l.from.Name == to.Farm }) &&
+			!isFallbackClosed(sc.request, to.Farm)
 	}
 }
 

@@ -134,6 +134,7 @@ func (h *Handler) Explain(q Question) Explanation {
 	defer h.putScratch(sc)
 	sc.setRequest(headers.UnsafeString(x.req.Method), x.host, x.path.Normalized, x.client.Client)
 	sc.values, sc.routingCookies = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}, x.routingCookies
+	sc.request = x
 	if q.Seed != nil {
 		sc.pcg.Seed(*q.Seed, *q.Seed)
 	}
@@ -373,10 +374,14 @@ func (x *exchange) explainRules(forwarded bool) (all []Met) {
 	}
 	terminal := x.routes.terminal()
 	e := filter.Explanation{Request: x.rules, Forwarded: forwarded, ToMember: terminal == nil || terminal.Farm != ""}
+	reason := ", for the same destination"
+	if x.rewrittenPath != nil {
+		reason = ", for the rewritten path"
+	}
 	for _, access := range []bool{true, false} {
 		for i, rule := range x.rules.Rules {
 			if e.Rule = rule; i >= x.numOwnRules {
-				e.Rule = &filter.Rule{Setting: rule.Setting, From: rule.From + ", for the rewritten path", Access: true}
+				e.Rule = &filter.Rule{Setting: rule.Setting, From: rule.From + reason, Access: true}
 			}
 			if rule.Access == access {
 				rule.Explain(&e)

@@ -3,16 +3,12 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/bits"
 	"net/netip"
 	"slices"
-	"strings"
 
-	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/urlpath"
 )
 
 // combination says whose rules of one kind apply if several matching routes have one.
@@ -133,7 +129,8 @@ func (x *exchange) applyRules() error {
 	r.Site = x.site.shared
 	err := r.Admit(0)
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
-	if err == nil && x.rewrittenPath != nil && x.route.template != nil {
+	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&
+		(x.route.template != nil || inheritsAtDestination(x.route)) {
 		err = x.admitDestination()
 	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
@@ -148,24 +145,12 @@ func (x *exchange) applyRules() error {
 // admitDestination applies the access rules of the path that the request reaches. Rules that have
 // already admitted the request do not run again, so a rate counts it once.
 func (x *exchange) admitDestination() error {
-	r, target := x.rules, urlpath.Parse(string(x.rewrittenPath))
-	// An older agent of the member would serve its status page.
-	if isStatus, err := x.site.matchStatusPath(&target); isStatus || err != nil {
-		return failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
-	}
-	s := x.newRouteSearch()
-	if s.req != nil {
-		query := strings.TrimPrefix(string(x.rewrittenQuery), "?")
-		s.req.Query, x.conditionReq.RawQuery = query, query
-	}
-	guards, err := x.site.Routes.targetGuards(x.routes.terminal(), s, target)
+	r, from := x.rules, len(x.rules.Rules)
+	rules, err := newArrival(x, x.site).appendRules(r.Rules)
 	if err != nil {
 		return err
 	}
-	from := len(r.Rules)
-	for _, access := range guards {
-		r.Rules = appendRules(r.Rules, nil, access, 0)
-	}
+	r.Rules = rules
 	return r.Admit(from)
 }
 

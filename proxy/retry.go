@@ -299,7 +299,7 @@ func (x *exchange) decideWithout(d *decision, gone []*node.Member) {
 	sc.values.Section, sc.values.RawQuery, sc.routingCookies, sc.pinnedConns = &x.req.Section, x.query,
 		x.routingCookies, x.pinnedConns()
 	x.isStream = x.expectsStream()
-	sc.req.Stream = x.isStream
+	sc.req.Stream, sc.request = x.isStream, x
 	sc.tried, sc.triedOrigins = append(append(sc.tried, x.tried...), gone...), append(sc.triedOrigins, x.triedOrigins...)
 	x.site.choose(d, x.route, x.h.cfg.Snapshot(), x.now, sc, runChainCached)
 }

@@ -85,19 +85,21 @@ type route struct {
 	prefix            string   // normalized by urlpath.Normal, without trailing slash
 	files             []string // normalized
 	to                string   // To, or the directory of template, without trailing slash
+	targetDir         string   // to, normalized
 	matchesPathParams bool     // Path or Files contain ";"
 
 	index int // in the configured order
 	// In the order of precedence, apart from port and host.
 	rank         int
-	isTerminal   bool            // it has a farm, a redirect or a fixed response
-	isDenyRule   bool            // rejects by Files or When; precedes longer paths
-	hasRules     bool            // it does more than name a farm
-	when         *when.Condition // nil: always
-	ownCondition string          // When without the regular expressions
-	template     *rewrite.Target // To or Redirect if it uses them; else nil
-	rules        []*filter.Rule  // by index in ruleKinds; nil for a kind that it lacks
-	kinds        uint64          // the indexes in rules that are not nil, as a bit set
+	isTerminal   bool                   // it has a farm, a redirect or a fixed response
+	isDenyRule   bool                   // rejects by Files or When; precedes longer paths
+	hasRules     bool                   // it does more than name a farm
+	when         *when.Condition        // nil: always
+	ownCondition string                 // When without the regular expressions
+	template     *rewrite.Target        // To or Redirect if it uses them; else nil
+	inverse      func() inverseTemplate // of a template in To
+	rules        []*filter.Rule         // by index in ruleKinds; nil for a kind that it lacks
+	kinds        uint64                 // the indexes in rules that are not nil, as a bit set
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
@@ -161,6 +163,7 @@ func (r *route) compile() (errs []error) {
 	if r.to = strings.TrimRight(r.To, "/"); r.template != nil && r.To != "" {
 		r.to = r.template.Dir()
 	}
+	r.targetDir = strings.TrimRight(urlpath.WithoutParameters(urlpath.Normalize(r.to+"/")), "/")
 	for _, err := range r.compileRules() {
 		if err != nil {
 			bad("%w", err)

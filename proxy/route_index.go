@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"iter"
 	"slices"
 	"strings"
 
@@ -153,6 +154,17 @@ func parentPrefixes(path string) (parents []string) {
 		}
 	}
 	return parents
+}
+
+// coveringHosts yields a host name and its widerHosts, with the wildcards lacking their asterisk.
+func coveringHosts(host string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for i := range len(host) + 1 {
+			if (i == 0 || i == len(host) || host[i] == '.') && !yield(host[i:]) {
+				return
+			}
+		}
+	}
 }
 
 // widerHosts returns the wildcards that include a host name or wildcard, and "" for any host.

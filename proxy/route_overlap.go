@@ -25,9 +25,14 @@ func samePaths(a, b *route) bool {
 
 // withinPaths reports whether outer includes all paths of inner, whatever their hosts and ports.
 func withinPaths(inner, outer *route) bool {
-	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
 	return prefixCovers(outer.prefix, inner.prefix) && (outer.When == "" || outer.When == inner.When) &&
-		(len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile))
+		withinFiles(inner, outer)
+}
+
+// withinFiles reports whether outer has all file patterns of inner, or none.
+func withinFiles(inner, outer *route) bool {
+	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
+	return len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile)
 }
 
 // prefixCovers reports whether the path prefix outer includes inner.
@@ -186,12 +191,19 @@ func prefixCondition(prefix string) *when.Condition {
 	return when.Matches("path", "^"+quotePattern(strings.TrimRight(prefix, "/"))+"(/|$)")
 }
 
+func beginsWith(text string) *when.Condition { return when.Matches("path", "^"+quotePattern(text)) }
+
 func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8(s, "")) }
 
 // pathCondition returns the condition for a route's path, files and when. It ignores path
 // parameters, and so holds for more requests than a route that names some.
 func pathCondition(r *route) *when.Condition {
-	all := []*when.Condition{prefixCondition(urlpath.WithoutParameters(r.prefix))}
+	return when.All(prefixCondition(urlpath.WithoutParameters(r.prefix)), segmentCondition(r))
+}
+
+// segmentCondition is like pathCondition, without the route's path.
+func segmentCondition(r *route) *when.Condition {
+	var all []*when.Condition
 	if len(r.files) > 0 && !r.matchesPathParams {
 		var patterns []string
 		for _, f := range r.files {

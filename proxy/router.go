@@ -25,6 +25,7 @@ type Routes struct {
 	hasConditions bool
 	byTarget      map[targetKey][]*route // see indexTargets
 	scopes        func() scopeIndex      // built on first use, because requests do not need it
+	destinations  func() *destinationIndex
 }
 
 // hostRoutes indexes routes by host.
@@ -71,6 +72,7 @@ func NewRoutes(list []Route) (*Routes, error) {
 			rs.byPort[port].add(rt)
 		}
 	}
+	rs.prepareDestinations()
 	return rs, nil
 }
 

@@ -84,6 +84,8 @@ type Site struct {
 	Responses *ResponseRules // for all routes; may be nil
 	// ForwardStatus is, by farm, the status for pages from its fallback URLs (see node.Forwards).
 	ForwardStatus map[string]int
+	// Fallbacks lists, by farm, the farms to which it or its members forward. Only Bypasses uses it.
+	Fallbacks map[string][]string
 
 	BufferDir   string // for the files of [Rules.Buffer]; "": the temporary directory
 	BufferMax   int64  // bytes on disk per body. 0: DefaultBufferMax
@@ -94,6 +96,7 @@ type Site struct {
 type site struct {
 	Site
 	defaultOrigin    *Origin // serves requests without a route; may be nil
+	originRoute      *route  // stands for defaultOrigin in searches by destination; nil likewise
 	normalStatusPath string  // StatusPath after urlpath.Normal; "": no status page
 	http2            h2.Limits
 	agentLimits      h1.Limits         // for headers from other agents
@@ -172,6 +175,7 @@ func newSite(s *Site) *site {
 	for _, o := range s.Origins {
 		if o.Default || len(s.Origins) == 1 {
 			st.defaultOrigin = o
+			st.originRoute = &route{Route: Route{Farm: o.Farm}, index: -1, hostNames: []string{""}, isTerminal: true, rules: make([]*filter.Rule, len(ruleKinds))}
 		}
 	}
 	st.routed = new(*st)

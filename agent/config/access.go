@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
@@ -87,6 +88,18 @@ func (p *parser) routingSite() (*proxy.Site, error) {
 	for _, s := range p.cfg.Serve {
 		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, Default: s.Default})
 	}
+	site.Fallbacks = map[string][]string{}
+	for _, f := range p.cfg.Farm {
+		all := []node.Forward{f.Forwards.Down, f.Forwards.Off}
+		for _, m := range f.Member {
+			all = append(all, m.Forwards.Down, m.Forwards.Off)
+		}
+		for _, to := range all {
+			if to.Farm != "" {
+				site.Fallbacks[f.Name] = append(site.Fallbacks[f.Name], to.Farm)
+			}
+		}
+	}
 	return site, err
 }
 
@@ -106,10 +119,21 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 		cause = "no route matches and the local origin serves it"
 		fix = `add a route with a farm for each host that this agent serves, and a route with path = "/" ` +
 			"and answer = 404 for all other requests"
+		if b.Destination != "" {
+			cause = "no route matches and the local origin serves " + b.Destination + ", which the rule protects"
+		}
+		if b.Destination != "" && !b.Elsewhere {
+			fix = `add a route with path = "/", that farm and inherit = true`
+		}
 	} else {
 		other := fmt.Sprintf("the route in line %d", p.routeTables[b.By].Line())
 		cause, fix = other+" matches first", "add inherit = true to that route to keep the rule"
+		if b.Destination != "" {
+			cause = other + " sends it to " + b.Destination + ", which the rule protects"
+		}
 		switch {
+		case b.Elsewhere && b.Destination != "":
+			cause, fix = cause+" for another host or port", "extend the rule to that host and port"
 		case b.Elsewhere:
 			cause = other + " serves the same farm for another host or port"
 			fix = "extend the rule to that host and port"

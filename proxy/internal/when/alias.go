@@ -1,6 +1,9 @@
 package when
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Alias derives a second request from the request that a [Solver] searches for, so that one search
 // can put conditions on both. A search can use only one Alias.
@@ -43,4 +46,21 @@ func (a *Alias) Condition(c *Condition) *Condition {
 		return Any()
 	}
 	return &Condition{op: opPredicate, predicate: &p}
+}
+
+// IgnoresBeginning reports whether c provably has the same result for two paths that begin with a
+// and b, and have the same rest, or that only lack the final slash of a and b. It needs no search.
+func (s *Solver) IgnoresBeginning(c *Condition, a, b string) bool {
+	p := c.predicate
+	switch {
+	case p == nil:
+		return !slices.ContainsFunc(c.children, func(c *Condition) bool { return !s.IgnoresBeginning(c, a, b) })
+	case !c.TestsPath():
+		return true
+	case p.accepts == nil, p.accepts(strings.TrimSuffix(a, "/")) != p.accepts(strings.TrimSuffix(b, "/")):
+		return false
+	}
+	return !slices.ContainsFunc(s.newAutomata([]constraint{{predicate: p}}), func(m automaton) bool {
+		return !slices.Equal(m.advance(nfaState{}, a).appendKey(nil), m.advance(nfaState{}, b).appendKey(nil))
+	})
 }

@@ -22,3 +22,21 @@ func TestSolveWithAnAlias(t *testing.T) {
 		}
 	}
 }
+
+func TestIgnoresBeginning(t *testing.T) {
+	for source, want := range map[string]bool{
+		`path endsWith ".sql" || method == "PUT"`: true,
+		`path contains "/site/x"`:                 false,
+		`path == "/en"`:                           false,
+		`path startsWith "/en/"`:                  false,
+		`path == header("X")`:                     false,
+	} {
+		c, err := Compile(source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := new(Solver).IgnoresBeginning(c, "/en/", "/site/"); got != want {
+			t.Errorf("%s: got %v", source, got)
+		}
+	}
+}

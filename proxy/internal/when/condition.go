@@ -79,6 +79,14 @@ func (c *Condition) Holds(r *Request) bool {
 	return c.op == opAll
 }
 
+// TestsPath reports whether the condition may depend on the path.
+func (c *Condition) TestsPath() bool {
+	if p := c.predicate; p != nil {
+		return p.operand.subject.name == "path" || p.accepts == nil && p.networks == nil
+	}
+	return slices.ContainsFunc(c.children, (*Condition).TestsPath)
+}
+
 // AppendOutline appends a description of the condition that omits the values with which headers,
 // cookies and the query are compared, because they may be secrets.
 func (c *Condition) AppendOutline(b []byte) []byte {

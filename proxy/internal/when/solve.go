@@ -216,13 +216,14 @@ func (r *Request) DescribeExtras() (extras []string) {
 	for subj, values := range fields {
 		switch {
 		case !slices.ContainsFunc(values, func(v string) bool { return v != "" }):
-		case subj.name == "query" && subj.key == "":
-			extras = append(extras, "query")
-		case subj.name == "query":
+		case subj.name == "query" && subj.key != "":
 			extras = append(extras, "query argument "+subj.key)
 		case subj.key != "":
 			extras = append(extras, subj.name+" "+subj.key)
 		}
+	}
+	if r.Query != "" {
+		extras = append(extras, "query")
 	}
 	slices.Sort(extras)
 	return extras

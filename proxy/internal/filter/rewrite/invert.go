@@ -30,7 +30,7 @@ type matcher struct {
 	placeholders  template.Template // by group
 }
 
-// restOfPath stands for the path after the route's prefix. A parsed target has no {uri} in its path.
+// restOfPath stands for the path after the route's prefix. A parsed path never has {uri}.
 const restOfPath = template.URI
 
 // Inverse returns the inverse of a target from [ParsePath].
@@ -268,16 +268,4 @@ func samplesOfClass(ranges []rune) (all []string) {
 		}
 	}
 	return all[:1]
-}
-
-// FixedPath returns the target's path if it has no placeholder, and otherwise its directory.
-func (t *Target) FixedPath() string {
-	path := ""
-	for _, p := range t.path {
-		if p.Placeholder != template.Text {
-			return t.Dir()
-		}
-		path += p.Text
-	}
-	return strings.TrimRight(path, "/")
 }

@@ -29,6 +29,8 @@ type Target struct {
 	patterns                      Patterns
 	seesDecodedPath               bool
 	origin, path, query, fragment template.Template // the last two include their delimiter
+	fixedText                     string            // with which every path begins
+	fixedArguments                [][2]string       // the names and values of query arguments without placeholders
 	keepsQuery                    bool
 	keepsRest                     bool // the path after the route's prefix is appended
 }
@@ -101,6 +103,7 @@ func parse(source string, patterns Patterns, isRedirect bool) (*Target, error) {
 	if err := t.checkPath(); err != nil {
 		return nil, err
 	}
+	t.findFixedParts()
 	isComplete := t.query != nil || t.fragment != nil
 	t.keepsQuery = t.path.Has(template.URI) || !isComplete && !(isRedirect && t.path.Has(template.Path))
 	t.keepsRest = patterns.Path == nil && !isComplete && !t.path.Has(template.Path, template.URI)
@@ -203,16 +206,4 @@ func (t *Target) checkPath() error {
 		return errors.New("remove the . and .. segments from the path")
 	}
 	return nil
-}
-
-// Dir returns the directory that contains every path of the target, without a trailing slash.
-func (t *Target) Dir() string {
-	fixed := ""
-	for _, p := range t.path {
-		if p.Placeholder != template.Text {
-			break
-		}
-		fixed += p.Text
-	}
-	return fixed[:max(0, strings.LastIndexByte(fixed, '/'))]
 }

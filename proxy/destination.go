@@ -1,0 +1,181 @@
+package proxy
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"sync"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/rewrite"
+	"backhand/proxy/internal/urlpath"
+)
+
+// Several URLs can lead to one destination. This file maps URLs to destinations and back, and
+// destination_guards.go finds the access rules of a destination.
+
+// destination is the farm that a request reaches, and the path and query that a member receives.
+type destination struct {
+	farm  string
+	path  string // normalized
+	query string // without the question mark
+}
+
+// rewrites reports whether members can receive another path than the client has sent.
+func (r *route) rewrites() bool { return r.To != "" && (r.template != nil || r.targetDir != r.prefix) }
+
+// destinationOf returns the destination of a normalized path that r serves. ok is false if the
+// rewrite rejects the request.
+func (r *route) destinationOf(host, path, query string) (_ destination, ok bool) {
+	switch {
+	case !r.rewrites():
+	case r.template == nil:
+		path = cmp.Or(r.targetDir+urlpath.AfterSegments(path, strings.Count(r.prefix, "/")), "/")
+	default:
+		req := filter.Request{Head: &h1.Request{}, Host: host, Authority: host, Path: new(urlpath.Parse(path)), Query: query}
+		req.Head.Path, req.Head.Query = []byte(path), []byte("?"+query)
+		u, err := r.template.Expand(&req, r.prefix)
+		return destination{r.Farm, urlpath.Normalize(u.Path), strings.TrimPrefix(u.Query, "?")}, err == nil
+	}
+	return destination{r.Farm, path, query}, true
+}
+
+// pathsTo returns the paths that r would send to d.path if it served them. hasArguments reports
+// whether d.query includes the arguments that r adds.
+func (r *route) pathsTo(host string, d destination) (paths []string, hasArguments bool) {
+	switch {
+	case !r.rewrites():
+		return []string{d.path}, true
+	case !prefixCovers(r.targetDir, d.path):
+		return nil, false
+	case r.template == nil && d.path == "/":
+		return []string{r.prefix, r.prefix + "/"}, true
+	case r.template == nil:
+		return []string{cmp.Or(r.prefix+d.path[len(r.targetDir):], "/")}, true
+	}
+	inv := r.inverse()
+	paths, hasArguments = inv.Paths(inv.samples, d.path, d.query)
+	return slices.DeleteFunc(paths, func(path string) bool {
+		again, ok := r.destinationOf(host, path, "")
+		return !ok || again.path != d.path
+	}), hasArguments
+}
+
+// inverseTemplate reverses the rewrite of a route with captures.
+type inverseTemplate struct {
+	*rewrite.Inverse
+	samples []string // see rewrite.Inverse.Paths
+}
+
+// invertTemplate returns the inverse of r.template. If the pattern discards a part of the path, as
+// ^/v\d+/(.*) does, the samples include the values that the paths of other routes give that part.
+func (rs *Routes) invertTemplate(r *route) inverseTemplate {
+	inv := inverseTemplate{Inverse: r.template.Inverse()}
+	inv.samples = inv.Samples(r.prefix)
+	general := slices.Clone(inv.samples)
+	for _, g := range rs.destinations().guardsByRoute[r] {
+		for _, sample := range general[:min(1, len(general))] {
+			for _, path := range [...]string{rewrite.ReplaceSegments(sample, g.prefix), g.prefix + "/x"} {
+				if len(g.prefix) <= len(r.prefix) || !inv.Matches(path) {
+					continue
+				}
+				d, _ := r.destinationOf("example.com", path, "")
+				if known, _ := inv.Paths(inv.samples, d.path, d.query); !slices.Contains(known, path) {
+					inv.samples = append(inv.samples, path)
+				}
+			}
+		}
+	}
+	return inv
+}
+
+// targetScope returns the directory or file on the members that contains the destinations of all
+// requests that r matches and via serves. exact is false if r's paths lead to only a part of it.
+func targetScope(r, via *route) (scope string, exact bool) {
+	switch isNarrower := len(r.prefix) > len(via.prefix); {
+	case !via.rewrites():
+		return max(r.prefix, via.prefix), true // one begins with the other
+	case via.template != nil:
+		return strings.TrimRight(urlpath.Normalize(via.template.FixedPath()+"/"), "/"), !isNarrower
+	case isNarrower:
+		return via.targetDir + r.prefix[len(via.prefix):], true
+	}
+	return via.targetDir, true
+}
+
+// destinationIndex finds the rewriting routes whose requests may have to pass an access rule.
+type destinationIndex struct {
+	hasGuards     bool // some route restricts access
+	byTarget      map[hostTarget][]*route
+	guardsByRoute map[*route][]*route // the routes that restrict access, by each template they overlap
+}
+
+// hostTarget is a directory on the members of a farm, for one host name or wildcard.
+type hostTarget struct {
+	targetKey
+	host string // see coveringHosts
+}
+
+// prepareDestinations sets up the lookups of this file. Nothing is computed until it is needed.
+func (rs *Routes) prepareDestinations() {
+	rs.destinations = sync.OnceValue(rs.indexDestinations)
+	for _, r := range rs.all {
+		if r.template != nil && r.To != "" {
+			r.inverse = sync.OnceValue(func() inverseTemplate { return rs.invertTemplate(r) })
+		}
+	}
+	if slices.ContainsFunc(rs.all, inheritsAtDestination) {
+		rs.destinations() // so that no request waits for it
+	}
+}
+
+func (rs *Routes) indexDestinations() *destinationIndex {
+	ix := &destinationIndex{byTarget: map[hostTarget][]*route{}, guardsByRoute: map[*route][]*route{}}
+	indexed, hasRewrites := map[*route]bool{}, slices.ContainsFunc(rs.all, (*route).rewrites)
+	for _, g := range rs.all {
+		if guardKindsOf(g) == nil {
+			continue
+		}
+		if ix.hasGuards = true; !hasRewrites {
+			break
+		}
+		for _, r := range rs.servingRoutes(g) {
+			if r.template != nil {
+				ix.guardsByRoute[r] = append(ix.guardsByRoute[r], g)
+			}
+			if !r.rewrites() || indexed[r] {
+				continue
+			}
+			indexed[r] = true
+			for _, host := range r.hosts() {
+				key := hostTarget{targetKey{r.Farm, r.targetDir}, strings.TrimPrefix(host, "*")}
+				ix.byTarget[key] = append(ix.byTarget[key], r)
+			}
+		}
+	}
+	return ix
+}
+
+// servingRoutes returns the routes with a farm whose requests can meet the access rules of g, or
+// that would serve the requests that g refuses.
+func (rs *Routes) servingRoutes(g *route) []*route {
+	found := slices.DeleteFunc(rs.scopes().overlapping(g), func(r *route) bool {
+		return r.Farm == "" || !routesOverlap(g, r) || hostsWithRulesOf(g, r) == nil
+	})
+	if g.Farm != "" {
+		found = slices.Insert(found, 0, g)
+	}
+	return found
+}
+
+// hostsWithRulesOf returns the hosts for which the order of g and r lets g guard r's requests.
+func hostsWithRulesOf(g, r *route) (hosts []string) {
+	for _, host := range commonHosts(g, r) {
+		isPassed := !g.isTerminal || refusesPath(g)
+		if isFirst := routePrecedes(g, r, host); g == r || isFirst && isPassed || !isFirst && r.Inherit == InheritAccess {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}

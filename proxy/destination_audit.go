@@ -1,0 +1,449 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+)
+
+// This file finds requests that reach a protected destination under another URL. The two URLs of
+// one destination differ in their beginnings, as /en/admin and /admin do. For each such pair of
+// beginnings, the solver searches for a common rest, and the router confirms the result.
+
+// maxAliases bounds the pairs of beginnings that are tried for two routes.
+const maxAliases = 32
+
+// entrance is a route by which requests reach a farm, directly or as a fallback.
+type entrance struct {
+	*route
+	isFallback bool
+}
+
+// indexEntrances indexes the routes by their destinations. It reuses scopeIndex, with the farm as
+// the first segment of the path.
+func (a *accessAudit) indexEntrances() {
+	routes := slices.Clone(a.site.Routes.list())
+	if len(a.site.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*route).rewrites) {
+		return
+	}
+	if a.site.originRoute != nil {
+		routes = append(routes, a.site.originRoute)
+	}
+	var scopes []*route
+	for _, r := range routes {
+		if r.Farm == "" || declaresOpen(r) {
+			continue
+		}
+		for i, farm := range a.farmsReachedBy(r) {
+			scope := destinationScope(r, r, farm)
+			scope.index = len(scopes)
+			scopes, a.entrances = append(scopes, scope), append(a.entrances, entrance{r, i > 0})
+		}
+	}
+	a.entranceScopes = newScopeIndex(scopes)
+}
+
+// farmsReachedBy returns the farm of r, followed by its fallbacks and theirs.
+func (a *accessAudit) farmsReachedBy(r *route) []string {
+	farms := []string{r.Farm}
+	for i := 0; i < len(farms) && r != a.site.originRoute; i++ {
+		for _, next := range a.site.Fallbacks[farms[i]] {
+			if !slices.Contains(farms, next) {
+				farms = append(farms, next)
+			}
+		}
+	}
+	return farms
+}
+
+// destinationScope returns a route whose hosts and path stand for the destinations, on a farm, of
+// the requests that r matches and via serves.
+func destinationScope(r, via *route, farm string) *route {
+	scope, _ := targetScope(r, via)
+	return &route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
+}
+
+// checkDestinations looks for other URLs that lead to the destinations that p protects.
+func (a *accessAudit) checkDestinations(p *route) {
+	kinds := guardKindsOf(p)
+	if len(kinds) == 0 || a.entrances == nil {
+		return
+	}
+	serving := a.site.Routes.servingRoutes(p)
+	if o := a.site.originRoute; o != nil && (!p.isTerminal || refusesPath(p)) {
+		serving = append(serving, o)
+	}
+	for _, via := range serving {
+		if !protectsDestinations(p, via) {
+			continue
+		}
+		for _, scope := range a.entranceScopes.overlapping(destinationScope(p, via, via.Farm)) {
+			o := a.entrances[scope.index]
+			keepsPath := !o.rewrites() && !via.rewrites() || o.route == via && via.template == nil
+			if len(a.found) == maxBypasses {
+				return
+			} else if keepsPath && !o.isFallback {
+				continue // the other checks cover requests with the same path
+			} else if o.template != nil && via.template != nil && o.template.Excludes(via.template) {
+				continue
+			}
+			for _, k := range kinds {
+				if g := (guard{p, via, k}); !g.isReplacedBy(o.route, o.route) {
+					a.checkEntrance(g, o)
+				}
+			}
+		}
+	}
+}
+
+// destinationQuery asks whether requests on a listener reach a destination of the guard through an
+// entrance.
+type destinationQuery struct {
+	bypassQuery
+	guard         guard
+	entrance      entrance
+	protectedPort uint16
+	protectedHost string // "" if both requests have the same host
+}
+
+// checkEntrance compares the requests of an entrance with the protected requests of the same host
+// and port, and then with those of other hosts and ports.
+func (a *accessAudit) checkEntrance(g guard, o entrance) {
+	p := g.route
+	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.route}, guard: g, entrance: o}
+	if !inheritsAtDestination(o.route) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.route) {
+		for _, q.listener = range a.listenersOf(p, g.via, o.route) {
+			q.protectedPort = q.listener.Port
+			a.runDestinationQuery(q)
+		}
+	}
+	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
+	if hidesPath(p) || hasSameHosts && len(a.site.Routes.byPort) == 0 ||
+		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.route) {
+		return
+	}
+	hosts := []string{""}
+	if !hasSameHosts {
+		hosts = a.protectedHosts(g, o.route)
+	}
+	q.otherHostOrPort = true
+	for _, q.listener = range a.listenersOf(o.route) {
+		for _, l := range a.listenersOf(p, g.via) {
+			for _, q.protectedHost = range hosts {
+				isSamePort := l.Port == q.listener.Port
+				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.site.Routes.byPort) > 0 {
+					a.runDestinationQuery(q)
+				}
+			}
+		}
+	}
+}
+
+// protectedHosts returns a host of the guard that o serves too and one that it does not, as far as
+// they exist.
+func (a *accessAudit) protectedHosts(g guard, o *route) (hosts []string) {
+	all := hostsWithRulesOf(g.route, g.via)
+	for _, isServed := range [...]bool{true, false} {
+		i := slices.IndexFunc(all, func(h string) bool { return o.matchesHost(h) == isServed })
+		if i >= 0 && all[i] != "" {
+			hosts = append(hosts, strings.Replace(all[i], "*", "www", 1))
+		} else if req := a.sampleRequest(g.route, g.via); i >= 0 && req != nil {
+			hosts = append(hosts, req.Host)
+		}
+	}
+	return hosts
+}
+
+// capturesKeep reports whether targetGuards applies the rule to all requests of an entrance.
+func capturesKeep(g guard, o entrance) bool {
+	return o.template != nil && !o.isFallback && !hidesPath(g.route) && !g.via.rewrites() && g.via.To == ""
+}
+
+// matchesEveryAlias reports whether the guard's route also matches each request of o that leads to
+// one of its destinations. checkShadowing covers such requests.
+func (a *accessAudit) matchesEveryAlias(g guard, o *route) bool {
+	p := g.route
+	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
+		return false
+	}
+	return !testsSegments(p) || prefixCovers(p.prefix, g.via.prefix) && a.keepsMatch(p, g.via) && a.keepsMatch(p, o)
+}
+
+// keepsMatch reports whether the rewrite of via is irrelevant to the files and condition of r.
+func (a *accessAudit) keepsMatch(r, via *route) bool {
+	if !via.rewrites() {
+		return true
+	}
+	keeps, known := a.keptMatches[[2]*route{r, via}]
+	if !known {
+		paths := pathsFor(via, []string{via.prefix + "/x"})
+		keeps = len(paths) > 0 && !slices.ContainsFunc(paths, func(path string) bool {
+			d, _ := via.destinationOf("example.com", path, "")
+			alias := aliasBetween(path, d.path)
+			rest := path[len(alias.From):]
+			dir := rest[:strings.LastIndexByte(rest, '/')+1]
+			return rest == "" || !a.solver.IgnoresBeginning(segmentCondition(r), alias.From+dir, alias.To+dir)
+		})
+		a.keptMatches[[2]*route{r, via}] = keeps
+	}
+	return keeps
+}
+
+// runDestinationQuery records a bypass if it finds a request that satisfies the query.
+func (a *accessAudit) runDestinationQuery(q destinationQuery) {
+	b := Bypass{Route: q.protected.index, Settings: []string{q.guard.rule().Setting}, By: q.servedBy.index, Inheritable: true}
+	if a.isKnown(b) {
+		return
+	}
+	if b.Elsewhere = q.otherHostOrPort; a.isKnown(b) {
+		return
+	}
+	for _, alias := range a.aliasesOf(q) {
+		req, d, verdict := a.findAliasRequest(q, alias)
+		if verdict == when.Impossible {
+			continue
+		}
+		b.Example, b.Unproven = describeRequest(req, q.listener), verdict == when.Unknown
+		if b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm); q.entrance.isFallback {
+			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
+		}
+		a.record(b)
+		return
+	}
+}
+
+// aliasExample is a pair of beginnings, with a path that is worth trying first.
+type aliasExample struct {
+	when.Alias
+	path string
+}
+
+// aliasesOf returns the beginnings by which the paths of the entrance and of the protected requests
+// differ. It derives them from a few destinations that both routes may have.
+func (a *accessAudit) aliasesOf(q destinationQuery) (aliases []aliasExample) {
+	p, via, o := q.protected, q.guard.via, q.entrance.route
+	host := "example.com"
+	protectedPaths := samplePaths(p, via)
+	if req := a.sampleRequest(p, via); req != nil {
+		host, protectedPaths = req.Host, append(protectedPaths, req.Path)
+	}
+	targets := sampleDestinations(via, host, protectedPaths)
+	scope, _ := targetScope(p, via)
+	if req := a.sampleRequest(o, o); req != nil {
+		for _, d := range sampleDestinations(o, req.Host, append(samplePaths(o, o), req.Path)) {
+			// The second has the ending that the entrance gives to all paths.
+			targets = append(targets, d, destination{path: scope + d.path[strings.LastIndexByte(d.path, '/'):]})
+		}
+	}
+	for _, d := range targets {
+		opens, _ := o.pathsTo(host, d)
+		protected, _ := via.pathsTo(host, d)
+		for _, open := range opens {
+			for _, path := range protected {
+				alias := aliasExample{aliasBetween(open, path), open}
+				alias.Host = q.protectedHost
+				isSame := func(other aliasExample) bool { return other.Alias == alias.Alias }
+				isOwnURL := open == path && !q.otherHostOrPort
+				if len(aliases) < maxAliases && !isOwnURL && !slices.ContainsFunc(aliases, isSame) {
+					aliases = append(aliases, alias)
+				}
+			}
+		}
+	}
+	return aliases
+}
+
+// aliasBetween returns the beginnings that remain of two paths without their common ending.
+func aliasBetween(from, to string) when.Alias {
+	for from != "" && to != "" && from[len(from)-1] == to[len(to)-1] {
+		from, to = from[:len(from)-1], to[:len(to)-1]
+	}
+	return when.Alias{From: from, To: to}
+}
+
+// pathsFor returns the paths that match the pattern of r's template, followed by its samples.
+func pathsFor(r *route, paths []string) []string {
+	if r.template == nil {
+		return paths
+	}
+	paths = append(slices.DeleteFunc(paths, func(p string) bool { return !r.inverse().Matches(p) }), r.inverse().samples...)
+	return slices.Compact(paths)
+}
+
+// sampleDestinations returns the destinations of pathsFor(r, paths).
+func sampleDestinations(r *route, host string, paths []string) (all []destination) {
+	for _, path := range pathsFor(r, paths) {
+		if d, ok := r.destinationOf(host, cmp.Or(path, "/"), ""); ok {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// sampleRequest returns a request that matches two routes, or nil.
+func (a *accessAudit) sampleRequest(r, via *route) *when.Request {
+	req, known := a.samples[[2]*route{r, via}]
+	if !known {
+		goals, hints := a.initialGoals(bypassQuery{kind: otherRules, protected: r, servedBy: via, otherHostOrPort: true, condition: when.All()})
+		hints["host"] = append(sampleHosts(r, via), "example.com")
+		req, _ = a.solver.Solve(when.All(append(goals, a.matchCondition(r), a.matchCondition(via))...), hints)
+		if req != nil && !strings.HasPrefix(req.Path, "/") {
+			req = nil
+		}
+		a.samples[[2]*route{r, via}] = req
+	}
+	return req
+}
+
+// sampleHosts returns a host name for the first names or wildcards of each route.
+func sampleHosts(routes ...*route) (hosts []string) {
+	for _, r := range routes {
+		for _, h := range r.hosts()[:min(len(r.Host), maxScannedHosts)] {
+			hosts = append(hosts, strings.Replace(h, "*", "www", 1))
+		}
+	}
+	return hosts
+}
+
+// findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
+// router disagrees about either request, the search continues without the route that interferes.
+func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Verdict) {
+	p, via, o := q.protected, q.guard.via, q.entrance.route
+	goals, hints := a.initialGoals(bypassQuery{otherRules, o, o, q.listener, "", a.matchCondition(o), true})
+	var hosts []*when.Condition
+	for _, host := range hostsWithRulesOf(p, via) {
+		hosts = append(hosts, hostCondition(host))
+	}
+	goals = append(goals, clientOutside(q.kind, p), beginsWith(alias.From),
+		alias.Condition(when.All(validPath, a.notStatusPage, when.Any(hosts...), a.pathCondition(p), a.pathCondition(via))))
+	if !hidesPath(p) && p.listensOn(q.listener.Port) {
+		goals = append(goals, when.Not(a.matchCondition(p))) // see matchesEveryAlias
+	}
+	hints["host"] = append(sampleHosts(o, p, via), "example.com")
+	if q.otherHostOrPort {
+		hints["host"] = append(sampleHosts(o), "192.0.2.1")
+	}
+	hints["path"] = []string{alias.path, alias.path + "/x"}
+	if sample := a.sampleRequest(p, via); sample != nil && strings.HasPrefix(sample.Path, alias.To) {
+		hints["path"] = slices.Insert(hints["path"], 0, alias.From+sample.Path[len(alias.To):])
+	}
+	for range maxSolverAttempts {
+		var verdict when.Verdict
+		if req, verdict = a.solver.Solve(when.All(goals...), hints); verdict == when.Impossible {
+			break
+		}
+		protected := alias.Request(req)
+		want, ok := via.destinationOf(protected.Host, cmp.Or(protected.Path, "/"), "")
+		if verdict == when.Unknown {
+			return req, want, verdict
+		}
+		d, isValid := o.destinationOf(req.Host, req.Path, want.query)
+		if d.farm = via.Farm; !ok || !isValid || d.path != want.path {
+			break // a template maps this rest differently
+		}
+		if _, hasArguments := via.pathsTo(protected.Host, d); !hasArguments {
+			break
+		}
+		var goal *when.Condition
+		if obstacle, isGuarded := a.findProtectionObstacle(q, protected, o, d); !isGuarded && obstacle == nil {
+			break
+		} else if !isGuarded {
+			goal = when.Not(alias.Condition(a.matchCondition(obstacle)))
+		} else if goal = a.avoidEntranceObstacle(q, req); goal == nil {
+			if d.query != "" && d.query == want.query && o.template == nil {
+				req.Query = d.query
+			}
+			return req, d, when.Found
+		}
+		goals = append(goals, goal)
+	}
+	return nil, d, when.Impossible
+}
+
+// findProtectionObstacle reports whether the query's guard protects the destination of a request.
+// If not, it returns the route that is the cause, or nil.
+func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *route, d destination) (_ *route, isGuarded bool) {
+	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
+	found, access := a.site.findProtected(nil, search, req.Path, 0)
+	if found.via == q.guard.via && slices.Contains(found.appendGuards(nil, access), q.guard) {
+		return nil, true
+	}
+	if found.via != q.guard.via && found.via != a.site.originRoute {
+		return found.via, false
+	}
+	if refusesPath(q.protected) && found.refusal != nil && found.refusal != q.protected {
+		return found.refusal, false
+	}
+	return access.first(func(r *route) bool {
+		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || r.Farm != "" && r != found.via && r.Inherit != InheritAccess)
+	}), false
+}
+
+// avoidEntranceObstacle returns nil if the entrance serves a request without the guard's rule, and
+// otherwise a condition that excludes the cause.
+func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Request) *when.Condition {
+	o, ls := q.entrance.route, a.route(req, q.listener)
+	routing, access := ls.split()
+	obstacle := routing.first(func(r *route) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
+	if obstacle == nil && !slices.Contains(routing, o) && o != a.site.originRoute {
+		return when.Any() // a route with path parameters, which matchCondition only approximates
+	}
+	if obstacle == nil {
+		obstacle = access.first(func(r *route) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
+	}
+	if obstacle != nil && obstacle.isTerminal && isExceptionTo(o, obstacle, req.Host) {
+		return when.Not(a.blockedBy(obstacle, q.bypassQuery, req.Host))
+	} else if obstacle != nil {
+		return when.Not(a.matchCondition(obstacle))
+	}
+	if goal := a.avoidPlainHTTP(req, q.listener, ls); goal != nil {
+		return goal
+	}
+	if a.isStoppedAtDestination(req, q.listener, ls, q.guard.rule(), q.guard.via.Farm) {
+		return when.Any()
+	}
+	return nil
+}
+
+// isStoppedAtDestination reports whether the rules of a request's destination include rule or
+// refuse all clients. farm is the farm of the request's route, or a fallback.
+func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls matchedRoutes, rule *filter.Rule, farm string) bool {
+	routing, access := ls.split()
+	own := routing.terminal()
+	if own == nil || own.Farm == "" {
+		return false
+	}
+	d, ok := own.destinationOf(req.Host, req.Path, "")
+	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
+	request := arrival{a.site, search, routing, access, target, d.query}
+	rules, err := request.appendRules(nil)
+	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
+	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
+		farm != "" && farm != own.Farm && !request.mayFallBack(rules, farm)
+}
+
+// withQueryOf returns a copy of req that has the query of d, if r has set one.
+func withQueryOf(req *when.Request, r *route, d destination) *when.Request {
+	rewritten := *req
+	if r.template != nil && d.query != "" {
+		fields := replacedQuery{RequestValues: req.Fields}
+		fields.query.RawQuery = d.query
+		rewritten.Query, rewritten.Fields = d.query, &fields
+	}
+	return &rewritten
+}
+
+// replacedQuery has the headers and cookies of one request and the query of another.
+type replacedQuery struct {
+	when.RequestValues
+	query conditionRequest
+}
+
+func (q *replacedQuery) AppendQuery(dst []string, name string) []string {
+	return q.query.AppendQuery(dst, name)
+}

@@ -1,0 +1,117 @@
+package proxy
+
+import (
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy/internal/urlpath"
+)
+
+func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
+	const office, partner = "203.0.113.1", "198.51.100.1"
+	inLab(t, func(t *testing.T, l *lab) {
+		inherit, guarded := Rules{Inherit: InheritAccess}, Rules{Allow: networks(office + "/32")}
+		l.withHop(l.ruledSite(
+			Route{Farm: "web", Rules: inherit},
+			Route{Path: "/en", Farm: "web", To: "/", Rules: inherit},
+			Route{Path: "/released", Farm: "web", To: "/"},
+			Route{Path: "/en/admin/logo", Rules: Rules{Inherit: InheritNothing}},
+			Route{Path: "/admin", Rules: guarded},
+			Route{Path: "/admin/old", Redirect: "/"},
+			Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: Rules{Inherit: InheritAccess, Allow: networks(partner + "/32")}},
+			Route{Path: "/staff", Farm: "web", To: "/backoffice", Rules: guarded},
+			Route{Path: "/actuator", Answer: 404},
+			Route{Path: "/health", Farm: "web", To: "/actuator/health", Rules: inherit},
+			Route{Path: "/api", Farm: "other", Rules: guarded},
+			Route{PathRegex: `^/v\d+/(.*)$`, Farm: "web", To: "/static/{path.1}", Rules: inherit},
+			Route{Path: "/v7/private", Rules: guarded},
+			Route{PathRegex: `^/run/(.*)$`, Farm: "web", To: "/index.php?do=run&job={path.1}", Rules: guarded},
+			Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html", Rules: inherit},
+			Route{Path: "/app/settings", Rules: guarded},
+		), named("web"))
+		for _, tc := range []struct {
+			from, target string
+			want         int
+		}{
+			{clientAddr, "/en/a", 200},
+			{clientAddr, "/en/admin/a", 403},
+			{office, "/en/admin/a", 200},
+			{clientAddr, "/en/%61dmin;v", 403},
+			{clientAddr, "/en/admin%2Fa", 403},
+			{clientAddr, "/en/a/../admin", 403},
+			{clientAddr, "/en/api%2Fa", 200},
+			{clientAddr, "/en/admin/old", 403},
+			{clientAddr, "/en/admin/logo", 200},
+			{clientAddr, "/released/admin", 200},
+			{partner, "/partners/a", 200},
+			{clientAddr, "/backoffice/a", 403},
+			{clientAddr, "/en/backoffice", 403},
+			{office, "/backoffice/a", 200},
+			{office, "/en/actuator/env", 404},
+			{clientAddr, "/health", 200},
+			{clientAddr, "/v1/private/a", 403},
+			{clientAddr, "/static/private", 403},
+			{clientAddr, "/static/public", 200},
+			{clientAddr, "/index.php?job=a&do=%72un", 403},
+			{clientAddr, "/index.php?job=a&do=view", 200},
+			{clientAddr, "/app/start", 200},
+		} {
+			if got := l.secure(tc.from, tc.target).StatusCode; got != tc.want {
+				t.Errorf("%s from %s: got %d, want %d", tc.target, tc.from, got, tc.want)
+			}
+		}
+	})
+}
+
+func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
+		l.withHop(l.ruledSite(
+			Route{Farm: "web"},
+			Route{Path: "/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
+			Route{Path: "/shop", Farm: "shop", To: "/", Rules: Rules{Inherit: InheritAccess}},
+			Route{Path: "/released", Farm: "shop", To: "/"},
+		), named("web"))
+		for target, want := range map[string]int{"/shop/a": 200, "/shop/admin": 503, "/released/admin": 200} {
+			if got := l.get(target).StatusCode; got != want {
+				t.Errorf("%s: got %d, want %d", target, got, want)
+			}
+		}
+	})
+}
+
+func TestRewriteCountsARateOnce(t *testing.T) {
+	inherit, twice := Rules{Inherit: InheritAccess}, Rules{Rate: Rate{Requests: 2, Per: time.Hour}}
+	for name, routes := range map[string][]Route{
+		"inherited, with captures": {{Farm: "web", Rules: twice}, {PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}", Rules: inherit}},
+		"inherited, with a prefix": {{Farm: "web", Rules: twice}, {Path: "/en", Farm: "web", To: "/", Rules: inherit}},
+		"of two other URLs": {
+			{Farm: "web", Rules: twice},
+			{Path: "/de", Farm: "web", To: "/", Rules: inherit},
+			{Path: "/en", PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}"},
+		},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.withHop(l.ruledSite(routes...), named("web"))
+			for i, want := range []int{200, 200, 429} {
+				if got := l.get("/en/a").StatusCode; got != want {
+					t.Errorf("%s: request %d got %d, want %d", name, i+1, got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestRulesOfADestinationAllocateNothing(t *testing.T) {
+	chain, inherit := anyChain(t), Rules{Inherit: InheritAccess}
+	s := newSite(siteWith(t, false,
+		Route{Farm: "web", Chain: chain, Rules: Rules{Deny: networks("192.0.2.1/32")}},
+		Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: Rules{Allow: networks("10.0.0.0/8")}},
+		Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit}))
+	a := arrival{site: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
+	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).split()
+	if n := testing.AllocsPerRun(100, func() { _, _ = a.appendRules(nil) }); n != 0 {
+		t.Errorf("a request allocates %v times", n)
+	}
+}
