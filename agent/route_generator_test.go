@@ -1,0 +1,203 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file generates the configurations of TestRandomRoutes. Paths have only the segments a and b,
+// so that routes and their targets often overlap.
+
+// maxRandomRoutes is the most routes in a configuration. They are numbered from 1.
+const maxRandomRoutes = 6
+
+// routeSetting is a route setting that the generator can choose.
+type routeSetting struct {
+	key     string
+	percent int // how many routes have it
+	// values are TOML. {n} is the route's number and {dir} the directory of routeTester.writeFiles.
+	values []string
+	// applies reports whether the setting is valid with the earlier ones. nil means always.
+	applies func(randomRoute) bool
+	// admit gives a client the credentials for this access rule in all routes but the one with the
+	// number except. It is nil for other settings, and for a rate, which no test client exceeds.
+	admit func(c *testClient, except int)
+}
+
+// routeSettings has a row for each setting of [[route]]. A row may depend on the rows above it.
+var routeSettings = []routeSetting{
+	{key: "name", percent: 100, values: quoted("r{n}")},
+	{key: "path", percent: 100, values: quoted("/", "/", "/a", "/a", "/b", "/b", "/a/b", "/b/a", "/a/a")},
+	{key: "host", percent: 20, values: []string{`"x.test"`, `"*.test"`, `["x.test", "y.test"]`}},
+	{key: "listen", percent: 10, values: []string{"{http}", "{https}"}},
+	{key: "files", percent: 10, values: []string{`"*.php"`, `["x.*", "b"]`}},
+	{key: "when", percent: 12, values: quoted(`method == "POST"`, `cookie("c") == "1"`, `cookie("c") != "1"`,
+		`path endsWith "/b"`, `path contains "/a/"`, `path == "/a"`)},
+	{key: "path_regex", percent: 20, values: quoted(`^{path}/(.*)$`, `^{path}/(.*)$`, `^{path}/(?:a|b)/(.+)`,
+		`^{path}/(\w+)/x\.php$`, `^{path}/(.*)\.php$`)},
+	{key: "host_regex", percent: 3, values: quoted(`^(x)\.test$`)},
+
+	{key: "redirect", percent: 8, values: quoted("https", "https://other.test/", "/b?")},
+	{key: "answer", percent: 30, values: []string{"301"}, applies: has("redirect")},
+	{key: "answer", percent: 15, values: []string{"204", "403", "403", "404", "404", "503"}, applies: lacks("redirect")},
+	{key: "to", percent: 75, applies: both(has("path_regex"), forwards), values: quoted("http://{farm}/{path.1}",
+		"http://{farm}/{path.1}", "http://{farm}/a/{path.1}", "http://{farm}/b/{path.1}.php", "http://{farm}/a/b",
+		"http://{farm}/b{path}", "http://{farm}/a?p={path.1}")},
+	{key: "to", percent: 35, applies: both(lacks("path_regex"), forwards), values: quoted("http://{farm}/",
+		"http://{farm}/", "http://{farm}/a/", "http://{farm}/b/", "http://{farm}/a/b/")},
+	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(lacks("to"), forwards)},
+
+	{key: "chain", percent: 10, values: []string{`["byRandom"]`, `["byHash client"]`}, applies: forwards},
+	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: has("farm", "to")},
+	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: has("farm", "to")},
+	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: has("farm", "to")},
+	{key: "hedge", percent: 10, values: []string{"true", "false"}, applies: has("farm", "to")},
+
+	{key: "inherit", percent: 30, values: []string{"true", "true", "true", "false"}},
+	{key: "allow", percent: 15, values: quoted("{dir}/allow{n}"), admit: func(c *testClient, except int) {
+		c.address[1] = byte(except)
+	}},
+	{key: "deny", percent: 7, values: quoted("{dir}/deny{n}"), admit: func(c *testClient, except int) {
+		c.address[2] = byte(except)
+	}},
+	{key: "client_cert", percent: 5, values: []string{"true"}, admit: func(c *testClient, except int) {
+		c.hasCert = true
+	}},
+	{key: "users", percent: 7, values: quoted("{dir}/users{n}"), admit: func(c *testClient, except int) {
+		c.header.Set("Authorization", basicAuthorization(fmt.Sprint("except", except)))
+	}},
+	{key: "rate", percent: 7, values: quoted("10000{n}/s")},
+	{key: "burst", percent: 30, values: []string{"50000"}, applies: has("rate")},
+
+	{key: "request_headers", percent: 7, values: []string{`{ X-User = "{user}", X-Gone = "" }`}},
+	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
+	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},
+	{key: "response_head", percent: 5, values: quoted("10m")},
+	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},
+	{key: "error_pages", percent: 5, values: []string{`{ 4xx = "{dir}/page.html" }`, `{ 503 = "" }`, "{}"}},
+	{key: "intercept_errors", percent: 5, values: []string{"true", "false"}},
+	{key: "compress", percent: 7, values: []string{"true", "false", `["gzip"]`}},
+	{key: "compress_types", percent: 5, values: []string{`["text/*"]`}},
+	{key: "compress_min_size", percent: 5, values: []string{"0", `"2KiB"`}},
+}
+
+func quoted(values ...string) []string {
+	for i, v := range values {
+		values[i] = "'" + v + "'"
+	}
+	return values
+}
+
+// has returns a test for a route that has one of the settings.
+func has(keys ...string) func(randomRoute) bool {
+	return func(r randomRoute) bool {
+		return slices.ContainsFunc(keys, func(key string) bool { return r[key] != "" })
+	}
+}
+
+func lacks(key string) func(randomRoute) bool {
+	return func(r randomRoute) bool { return r[key] == "" }
+}
+
+func both(a, b func(randomRoute) bool) func(randomRoute) bool {
+	return func(r randomRoute) bool { return a(r) && b(r) }
+}
+
+// forwards reports whether the route's requests can reach a farm.
+func forwards(r randomRoute) bool {
+	return r["redirect"] == "'https'" || r["redirect"]+r["answer"] == ""
+}
+
+// randomRoute holds the TOML values of a route by setting.
+type randomRoute map[string]string
+
+// randomConfig is a generated configuration. The farms web and api have a static server each, own
+// is served by the local origin, and down has no member and falls back to another farm.
+type randomConfig struct {
+	routes        []randomRoute // route number n is routes[n-1]
+	fallback      string
+	defaultOrigin bool // the local origin serves the requests that match no route
+}
+
+func newRandomConfig(rng *rand.Rand) randomConfig {
+	pick := func(values ...string) string { return values[rng.IntN(len(values))] }
+	c := randomConfig{fallback: pick("web", "web", "own"), defaultOrigin: rng.IntN(4) == 0}
+	mainFarm := pick("web", "web", "web", "own")
+	for n := range 2 + rng.IntN(maxRandomRoutes-1) {
+		r, farm := randomRoute{}, pick(mainFarm, mainFarm, mainFarm, mainFarm, "api", "down")
+		for _, s := range routeSettings {
+			if rng.IntN(100) < s.percent && (s.applies == nil || s.applies(r)) {
+				r[s.key] = strings.NewReplacer("{n}", strconv.Itoa(n+1), "{farm}", farm).Replace(pick(s.values...))
+			}
+		}
+		if pattern := r["path_regex"]; pattern != "" {
+			r["path_regex"] = strings.Replace(pattern, "{path}", strings.TrimSuffix(r.path(), "/"), 1)
+		}
+		c.routes = append(c.routes, r)
+	}
+	return c
+}
+
+func (r randomRoute) path() string { return strings.Trim(r["path"], "'") }
+
+// withoutAccessRules returns a configuration in which no route refuses or answers a request. The
+// origin learns the numbers of the routes that a request has matched.
+func (c randomConfig) withoutAccessRules() randomConfig {
+	routes := c.routes
+	c.routes = nil
+	for i, r := range routes {
+		if !forwards(r) {
+			continue
+		}
+		r = maps.Clone(r)
+		for _, s := range routeSettings {
+			if s.admit != nil || s.key == "redirect" || s.key == "answer" || s.key == "chain" {
+				delete(r, s.key)
+			}
+		}
+		r["request_headers"] = fmt.Sprintf(`{ "+Route" = "%d" }`, i+1)
+		c.routes = append(c.routes, r)
+	}
+	return c
+}
+
+// format returns the configuration file, with the placeholders of routeTester.load. Route number n
+// is in line n+1.
+func (c randomConfig) format() string {
+	text := "route = [\n"
+	for _, r := range c.routes {
+		var settings []string
+		for _, key := range slices.Sorted(maps.Keys(r)) {
+			settings = append(settings, key+" = "+r[key])
+		}
+		text += "{ " + strings.Join(settings, ", ") + " },\n"
+	}
+	return text + fmt.Sprintf(`]
+{head}[[listen]]
+address = "127.0.0.1:{https}"
+certificates = [{ cert = "{dir}/site.pem", key = "{dir}/site.key" }]
+client_ca = "{dir}/ca.pem"
+[proxy]
+trusted_proxies = ["127.0.0.1"]
+[[farm]]
+name = "web"
+member = [{ name = "web1", url = "{web}" }]
+[[farm]]
+name = "api"
+member = [{ name = "api1", url = "{api}" }]
+[[farm]]
+name = "down"
+forward_down = %q
+[[serve]]
+farm = "own"
+origin = "{own}"
+default = %v
+[[serve]]
+farm = "unused"
+origin = "{unused}"
+`, c.fallback, c.defaultOrigin)
+}
