@@ -87,6 +87,7 @@ type Handler struct {
 	lastEviction      atomic.Pointer[eviction]
 	challengeAttempts *rate.Limiter // see retryChallenge
 	redirectLoops     redirectloop.Detector
+	serviceFailures   serviceFailures
 }
 
 // New returns a handler.
@@ -197,11 +198,12 @@ const (
 
 	findingRedirectLoop = "redirect"
 	findingStalled      = "stalled"
+	findingService      = "service"
 )
 
 // FindingKinds returns the kinds that findings have.
 func FindingKinds() []string {
-	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop, findingStalled}
+	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop, findingStalled, findingService}
 }
 
 // Findings returns the current findings.
@@ -219,7 +221,8 @@ func (h *Handler) Findings() (out []Finding) {
 			out = append(out, newFinding(findingUsers, problem, "fix the password file", time.Time{}))
 		}
 	}
-	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings(), h.evictionFindings())
+	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings(), h.evictionFindings(),
+		h.serviceFailures.findings(now))
 }
 
 // A message that clients can trigger is logged at most logBurst times per logPeriod.

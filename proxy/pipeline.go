@@ -92,17 +92,34 @@ func outerRules(from string, settings Route) matchedRoutes {
 	return matchedRoutes{r}
 }
 
+// reservedHeaders returns the request headers that only filters may set; see filter.Reserver.
+func reservedHeaders(rs *Routes) (names []string) {
+	for _, r := range rs.list() {
+		for _, rule := range r.rules {
+			if rule == nil {
+				continue
+			}
+			if f, ok := rule.Filter.(filter.Reserver); ok {
+				names = append(names, f.ReservedHeaders()...)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Clone(slices.Compact(names))
+}
+
 // selectRules sets x.rules to the filters' view of the request, with the rules that apply to it.
 func (x *exchange) selectRules() {
 	r := &x.rulesBuf
 	if r.Context == nil {
-		r.Context = x.admissionContext // allocates once per pooled exchange
+		r.Context, r.Fetch = x.admissionContext, x.fetch // allocates once per pooled exchange
 	}
 	*r = filter.Request{
 		Head: &x.req, Client: &x.client, Peer: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort),
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain,
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
+		Fetch: r.Fetch, Reserved: x.site.reservedHeaders,
 	}
 	var buf [8]*route
 	routes := append(buf[:0], x.routes...)
@@ -127,6 +144,7 @@ func (x *exchange) applyRules() error {
 	x.selectRules()
 	r := x.rules
 	r.Site = x.site.shared
+	r.RemoveHeaders(r.Reserved)
 	err := r.Admit(0)
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
 	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&

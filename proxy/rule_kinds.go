@@ -50,6 +50,14 @@ var ruleKinds = []ruleKind{
 	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Users(r.Users), r.Users != ""
 	}},
+	{"forward_auth", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		if r.ForwardAuth == nil {
+			return nil, false
+		}
+		guard, err := r.ForwardAuth.compile()
+		r.errs = append(r.errs, err)
+		return guard, true
+	}},
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		if r.Redirect == "" || r.Redirect == RedirectHTTPS || r.isTemplate(r.Redirect) {
 			return redirect.Captures{Target: r.template, Prefix: r.prefix, Status: r.Answer}, r.template != nil && r.To == ""

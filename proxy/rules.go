@@ -19,7 +19,7 @@ import (
 // applies them once, in the order of the fields. The zero value does nothing.
 type Rules struct {
 	// Inherit says whether the access rules of the enclosing routes apply too. The access rules are
-	// Deny, Allow, ClientCert, Rate, Users, and an Answer that refuses access.
+	// Deny, Allow, ClientCert, Rate, Users, ForwardAuth, and an Answer that refuses access.
 	Inherit Inheritance
 	// Deny lists the networks whose clients get 403, even if Allow includes them.
 	Deny []netip.Prefix
@@ -30,6 +30,8 @@ type Rules struct {
 	Rate       Rate
 	// Users is an htpasswd file for basic authentication over https. Members get no credentials.
 	Users string
+	// ForwardAuth lets an external service decide on each request. It may be nil.
+	ForwardAuth *ForwardAuth
 
 	MaxBody      int64         // overrides Site.MaxBody, also over a hop; 0: inherit; <0: none
 	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit

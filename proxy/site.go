@@ -114,6 +114,8 @@ type site struct {
 	statusRules matchedRoutes // likewise, for the status page
 	shared      *filter.Site
 
+	reservedHeaders []string // see the function reservedHeaders
+
 	hasHedges bool // some route enables hedging
 
 	hiddenCookies  []string // see the function hiddenCookies
@@ -143,6 +145,9 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 func newSite(s *Site) *site {
 	st := &site{Site: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
 	st.rules = outerRules("proxy", Route{Rules: Rules{Responses: s.Responses}})
+	if st.reservedHeaders = reservedHeaders(s.Routes); st.rules == nil && len(st.reservedHeaders) > 0 {
+		st.rules = matchedRoutes{} // not nil, so that applyRules sees every request
+	}
 	st.statusRules = outerRules("status", Route{Rules: Rules{Users: s.StatusUsers}})
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)

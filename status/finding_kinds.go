@@ -218,6 +218,12 @@ var findingKinds = []findingKind{
 		fix: "Raise the limit. See [limits](limits.md).",
 	},
 	{
+		name: "service",
+		meaning: "The authentication service of a route failed in the last minute, so requests " +
+			"were rejected.",
+		fix: "Start the service, or check its log. See [single sign-on](single-sign-on.md).",
+	},
+	{
 		name:     "shared",
 		headline: "has a shared address problem",
 		meaning:  "A shared address has no holder or no standby, or cannot be configured.",

@@ -68,6 +68,8 @@ const (
 	Overloaded
 	ClientDenied
 	ListenerForAgentsOnly
+	ForwardAuthRejected
+	ServiceFailed
 	numReasons
 )
 
@@ -115,6 +117,9 @@ var responses = [numReasons]struct {
 	WrongPassword: {"users_wrong", http.StatusUnauthorized, "A user name and password are required."},
 	PasswordChecksBusy: {"users_busy", http.StatusServiceUnavailable, "Too many password checks are " +
 		"in progress."},
+	ForwardAuthRejected: {"forward_auth", http.StatusForbidden, ""}, // it carries a RouteStatus
+	ServiceFailed: {"service", http.StatusBadGateway, "The request could not be authorized, " +
+		"because a service is unavailable (forward_auth)."},
 
 	MalformedHead: {"malformed_request", http.StatusBadRequest, ""}, // see h1.Error
 	ClientHeaderTimeout: {

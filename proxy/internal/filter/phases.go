@@ -51,7 +51,10 @@ func (r *Request) EditResponse(res Response) (via []byte, body Body) {
 
 // Overrides reports whether a filter sets or removes a header. r may be nil.
 func (r *Request) Overrides(name []byte, inResponse bool) bool {
-	return r != nil && slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
+	if r == nil {
+		return false
+	}
+	return !inResponse && HasName(r.Reserved, name) || slices.ContainsFunc(r.Rules, func(rule *Rule) bool {
 		f, ok := rule.Filter.(Overrider)
 		return ok && f.Overrides(name, inResponse)
 	})

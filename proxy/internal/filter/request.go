@@ -35,6 +35,11 @@ type Request struct {
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.
 	Context func() (ctx context.Context, done func())
+	// Fetch sends a subrequest, and may be called only in Admit. The error is a *failure.Error. An
+	// error or a 5xx reply is logged and reported as a finding.
+	Fetch func(*Subrequest) (*Reply, error)
+
+	Reserved []string // the headers of all Reservers of the site
 
 	Rules   []*Rule // in order of execution
 	Scratch []byte  // filters may append values to it, which stay valid for the whole request

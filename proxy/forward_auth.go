@@ -1,0 +1,60 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"backhand/candidacy"
+	"backhand/proxy/internal/filter/forwardauth"
+	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/hop"
+)
+
+// ForwardAuth lets an external service decide on each request. A 2xx response admits the request,
+// and any other response goes to the client.
+type ForwardAuth struct {
+	Farm   string           // of the service
+	Chain  *candidacy.Chain // chooses its member
+	Host   string           // the Host header for the service
+	Target string           // the path and query for the service
+
+	// CopyHeaders are copied from a 2xx response into the request. Except for Authorization, they
+	// are removed from the requests of all clients, on every route of the site.
+	CopyHeaders []string
+	// RequestFields change the headers that the service receives.
+	RequestFields []Field
+	// Login is a URL with placeholders, to which a 401 redirects browsers. "" passes the 401 on.
+	Login   string
+	Timeout time.Duration // for the whole request to the service; 0: 10 s
+}
+
+// Check validates the settings other than Farm and Chain. It names the invalid one as the
+// configuration file does.
+func (a *ForwardAuth) Check() (setting string, err error) {
+	_, setting, err = forwardauth.Compile(a.settings())
+	return setting, err
+}
+
+func (a *ForwardAuth) settings() forwardauth.Settings {
+	s := forwardauth.Settings{
+		Farm: newServiceFarm(a.Farm, a.Chain), Host: a.Host, Target: a.Target,
+		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
+	}
+	for _, f := range a.RequestFields {
+		s.RequestHeaders = append(s.RequestHeaders, header.Field(f))
+	}
+	return s
+}
+
+// compile returns the filter, which must not be used if there is an error.
+func (a *ForwardAuth) compile() (*forwardauth.Guard, error) {
+	guard, setting, err := forwardauth.Compile(a.settings())
+	switch {
+	case err != nil:
+		return guard, fmt.Errorf("forward_auth.%s: %w", setting, err)
+	case !hop.ValidFarm(a.Farm) || a.Chain == nil:
+		return guard, errors.New("forward_auth needs a farm and a chain")
+	}
+	return guard, nil
+}

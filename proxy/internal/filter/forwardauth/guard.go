@@ -1,0 +1,143 @@
+// Package forwardauth has the filter for forward_auth, which lets an external service decide on
+// each request. It follows the conventions of Caddy and Traefik, which such services document.
+package forwardauth
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/filter/template"
+	"backhand/proxy/internal/headers"
+)
+
+// maxBody limits the service's response body, which is typically empty or a small login page.
+const maxBody = 1 << 20
+
+// Guard asks the service.
+type Guard struct {
+	settings Settings
+	identity string
+	copied   []string // sorted, and in the form that headers.SameName expects
+	edits    header.Request
+	host     template.Template // replaces settings.Host; may be nil
+	login    *loginURL         // may be nil
+}
+
+func (g *Guard) Identity() string { return g.identity }
+
+// Outline omits the service's address, which may differ between hosts, and the query and the
+// headers, which may hold a secret.
+func (g *Guard) Outline() string { return fmt.Sprint(g.path(), g.copied) }
+
+func (g *Guard) path() string {
+	path, _, _ := strings.Cut(g.settings.Target, "?")
+	return path
+}
+
+func (g *Guard) Explain(e *filter.Explanation) {
+	text := "GET " + g.path() + " on farm " + g.settings.Farm.FarmName()
+	if len(g.copied) > 0 {
+		text += ", copies " + strings.Join(g.settings.CopyHeaders, " ")
+	}
+	e.Add(text)
+}
+
+// ReservedHeaders omits Authorization, which the service and other routes need from the client.
+func (g *Guard) ReservedHeaders() []string {
+	return slices.DeleteFunc(slices.Clone(g.copied), func(name string) bool { return name == "authorization" })
+}
+
+func (g *Guard) Admit(r *filter.Request) error {
+	if part := findAmbiguousPart(r.Path.Raw); part != "" {
+		return failure.NewAmbiguousPath(strings.Clone(part), "the authentication service may read it differently")
+	}
+	if r.IsExplain {
+		return nil
+	}
+	reply := g.findEarlierReply(r)
+	if reply == nil {
+		var err error
+		if reply, err = r.Fetch(g.newSubrequest(r)); err != nil {
+			return err
+		}
+		if reply.Status/100 != 2 {
+			return g.reject(r, reply)
+		}
+		reply.Body = nil // the request may last for hours
+		r.Attach(&admission{g.identity, reply})
+	}
+	r.RemoveHeaders(g.copied)
+	for _, f := range reply.Header {
+		// As in a request, a name with an underscore is an alias, unless it is the listed one.
+		if slices.ContainsFunc(g.settings.CopyHeaders, func(name string) bool { return headers.EqualFold(f.Name, name) }) {
+			r.AddHeader(f.Name, f.Value)
+		}
+	}
+	return nil
+}
+
+// findEarlierReply returns the reply with which the same service has already admitted the request
+// for another route, or nil.
+func (g *Guard) findEarlierReply(r *filter.Request) *filter.Reply {
+	for _, rule := range r.Rules {
+		if a, ok := rule.Filter.(*admission); ok && a.identity == g.identity {
+			return a.reply
+		}
+	}
+	return nil
+}
+
+// reject answers with the service's response or with the login redirect.
+func (g *Guard) reject(r *filter.Request, reply *filter.Reply) error {
+	status, reason := reply.Status, failure.ForwardAuthRejected
+	toLogin := status == http.StatusUnauthorized && g.login != nil && isNavigation(r.Head)
+	for _, f := range reply.Header {
+		if f.ID == h1.SetCookie || !toLogin && f.ID != h1.Date && f.ID != h1.Via && f.ID != h1.Trailer {
+			r.AnswerHeaders = append(r.AnswerHeaders, f)
+		}
+	}
+	if toLogin {
+		status = http.StatusFound
+		r.AddAnswerHeader("Location", g.login.expand(r))
+		r.AddAnswerHeader("Cache-Control", "no-store")
+	} else {
+		r.AnswerBody = reply.Body
+	}
+	if status >= 500 {
+		reason = failure.ServiceFailed
+	}
+	return failure.New(reason, failure.RouteStatus(status))
+}
+
+// isNavigation reports whether a login page could be shown for the request. Scripts, images and
+// WebSockets cannot log in, and each of their redirects would start a login of its own.
+func isNavigation(req *h1.Request) bool {
+	mode, hasMode := req.Lookup("Sec-Fetch-Mode")
+	if hasMode {
+		return string(mode) == "navigate"
+	}
+	return (req.MethodID == h1.MethodGet || req.MethodID == h1.MethodHead) && len(req.Upgrade) == 0
+}
+
+// admission is the state of a request that a service has admitted.
+type admission struct {
+	identity string // of the Guard
+	reply    *filter.Reply
+}
+
+func (*admission) Explain(*filter.Explanation) {}
+
+// EditResponse passes the service's cookies on, so that it can refresh a session.
+func (a *admission) EditResponse(_ *filter.Request, res *filter.Response) {
+	for _, f := range a.reply.Header {
+		if f.ID == h1.SetCookie {
+			res.Head.Fields = append(res.Head.Fields, h1.Field{Name: f.Name, Value: f.Value})
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package filter
+
+import (
+	"time"
+
+	"backhand/proxy/h1"
+)
+
+// Farm is a farm with the chain that chooses its member. The row in proxy/rule_kinds.go gets one
+// from newServiceFarm.
+type Farm interface{ FarmName() string }
+
+// Subrequest is a GET that a filter sends to a farm. It is balanced and retried like a client's
+// request and uses the same connections, but no route or rule applies to it.
+type Subrequest struct {
+	Farm    Farm
+	Timeout time.Duration // for all attempts and the response body
+	MaxBody int           // a longer response body is an error
+
+	Host, Target string
+	// Header holds header lines, each ending in CRLF. They are filtered like those of an untrusted
+	// client, and the forwarding headers are built anew from the client's address and scheme.
+	Header []byte
+	// ForwardedHost is the value of X-Forwarded-Host.
+	ForwardedHost string
+	// Edit changes the resulting header lines in b[from:], once per attempt.
+	Edit func(b []byte, from int) []byte
+}
+
+// Reply is the response to a Subrequest. It owns its memory.
+type Reply struct {
+	Status int
+	Header []h1.Field // without hop-by-hop and framing headers
+	Body   []byte     // nil if it is empty
+}

@@ -1,0 +1,155 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"time"
+
+	"backhand/candidacy"
+	"backhand/gossip/node"
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/urlpath"
+)
+
+// serviceFarm implements filter.Farm.
+type serviceFarm struct{ route *route }
+
+func newServiceFarm(name string, chain *candidacy.Chain) filter.Farm {
+	return serviceFarm{&route{Route: Route{Farm: name, Chain: chain}}}
+}
+
+func (f serviceFarm) FarmName() string { return f.route.Farm }
+
+// fetch implements filter.Request.Fetch. The subrequest runs on an exchange of its own, which is
+// not reported to Config.Done.
+func (x *exchange) fetch(q *filter.Subrequest) (*filter.Reply, error) {
+	sub := x.h.newExchange()
+	defer sub.release()
+	var reply *filter.Reply
+	err := prepareSubrequest(sub, x, q)
+	if err == nil {
+		reply, err = runSubrequest(sub, q.MaxBody)
+	}
+	sub.timeouts.stopWatch()
+	sub.releaseCounters()
+	sub.finished = true
+	switch now, farm := x.updateNow(), q.Farm.FarmName(); {
+	case err == nil && reply.Status >= 500:
+		x.h.recordServiceFailure(farm, fmt.Errorf("status %d", reply.Status), now)
+	case err == nil, failure.ReasonOf(err) == failure.ClientGone:
+	case x.totalTimeoutPassed(now):
+		return nil, failure.New(failure.TotalTimeout, err)
+	default:
+		x.h.recordServiceFailure(farm, err, now)
+		return nil, failure.Newf(failure.ServiceFailed, "farm %q: %v", farm, err)
+	}
+	return reply, err
+}
+
+// prepareSubrequest makes sub the exchange for q, on behalf of the client of parent.
+func prepareSubrequest(sub, parent *exchange, q *filter.Subrequest) error {
+	sub.site = parent.site
+	head := h1.AppendField(h1.AppendRequestLine(nil, "GET", q.Target, ""), "Host", q.Host)
+	head = h1.AppendEnd(append(head, q.Header...))
+	if _, err := h1.ParseRequest(head, &sub.site.agentLimits, &sub.req); err != nil {
+		return err
+	}
+	conn := *parent.connInfo
+	conn.pinnedConns = nil // a connection that NTLM has authenticated is closed, not kept
+	sub.begin(&subrequestClient{parent.downstream, parent.body.isEmpty}, &conn)
+	sub.client.Init(&sub.req, parent.client.Client, parent.rules.Scheme, nil, "")
+	sub.client.Host = q.ForwardedHost
+	sub.path = urlpath.Parse(headers.UnsafeString(sub.req.Path))
+	sub.route, sub.outcome.Farm = q.Farm.(serviceFarm).route, q.Farm.FarmName()
+	sub.rules = &filter.Request{Rules: []*filter.Rule{{Filter: subrequestEditor(q.Edit)}}}
+	sub.routeLimits.ResponseHeaderTimeout = q.Timeout
+	sub.timeouts.totalDeadline = sub.now.Add(q.Timeout)
+	if total := parent.timeouts.totalDeadline; !total.IsZero() && total.Before(sub.timeouts.totalDeadline) {
+		sub.timeouts.totalDeadline = total
+	}
+	return nil
+}
+
+// runSubrequest sends the request of sub and reads the whole response.
+func runSubrequest(sub *exchange, maxBody int) (*filter.Reply, error) {
+	if err := sub.tryMembers(); err != nil {
+		return nil, err
+	}
+	at, res := &sub.at, sub.res
+	var err error
+	if sub.outcome.Forward != "" { // such as a maintenance page, whose 200 is not the farm's answer
+		err = errors.New("no member is available, and a fallback cannot replace the service")
+	} else if res.Status < 200 {
+		err = errors.New("the service switched protocols")
+	}
+	if err != nil {
+		at.end(node.GaveUp)
+		at.closeConn()
+		return nil, err
+	}
+	reply := &filter.Reply{Status: res.Status}
+	for i := range res.Fields {
+		if f := &res.Fields[i]; headers.PassesInResponse(f) {
+			reply.Header = append(reply.Header, h1.Field{Name: bytes.Clone(f.Name), Value: bytes.Clone(f.Value), ID: f.ID})
+		}
+	}
+	sub.status = res.Status
+	at.startResponseBody()
+	body := replyBody{max: maxBody}
+	if err := sub.endAttempt(sub.relayBody(&body)); err != nil {
+		at.closeConn()
+		return nil, err
+	}
+	reply.Body = body.data
+	return reply, nil
+}
+
+// subrequestEditor is the only filter of a subrequest.
+type subrequestEditor func(b []byte, from int) []byte
+
+func (subrequestEditor) Explain(*filter.Explanation) {}
+
+func (edit subrequestEditor) EditRequest(_ *filter.Request, _ string, b []byte, from int) []byte {
+	return edit(b, from)
+}
+
+// replyBody collects the response body of a subrequest.
+type replyBody struct {
+	data []byte
+	max  int
+}
+
+func (b *replyBody) Write(p []byte) error {
+	if len(b.data)+len(p) > b.max {
+		return failure.Newf(failure.InvalidResponse, "the body exceeds %s", filter.SizeText(int64(b.max)))
+	}
+	b.data = append(b.data, p...)
+	return nil
+}
+
+func (*replyBody) Flush() error            { return nil }
+func (*replyBody) Finish([]h1.Field) error { return nil }
+
+// subrequestClient is the downstream of a subrequest. It reports the client's disconnect, and keeps
+// the subrequest from reading the client's body or sending it an interim response.
+type subrequestClient struct {
+	downstream
+	canWatch bool // the client sends no body, which a watch would consume
+}
+
+func (*subrequestClient) trailers() []h1.Field               { return nil }
+func (*subrequestClient) setBodyDeadline(time.Time)          {}
+func (*subrequestClient) writeInterim(*h1.Response) error    { return nil }
+func (*subrequestClient) observeWrites(socket.WriteObserver) {}
+
+func (c *subrequestClient) watchDisconnect(gone func()) (stop func()) {
+	if !c.canWatch {
+		return func() {}
+	}
+	return c.downstream.watchDisconnect(gone)
+}
