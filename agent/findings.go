@@ -74,7 +74,7 @@ const clusterFindingsDelay = 10 * time.Second
 // unavailableFarmFindings reports routed farms that have no available member.
 func unavailableFarmFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (out []status.Finding) {
 	seen := map[string]bool{}
-	for r := range farmRoutes(cfg) {
+	for r := range balancedRoutes(cfg) {
 		if seen[r.Farm] {
 			continue
 		}
@@ -268,7 +268,7 @@ farms:
 // statisticsUsedByChains returns the statistics that a farm's chains read, keyed by lowercase name.
 func statisticsUsedByChains(cfg *config.Config, farm string) map[string]string {
 	var steps []string
-	for r := range farmRoutes(cfg) {
+	for r := range balancedRoutes(cfg) {
 		if r.Farm == farm && r.Chain != nil {
 			steps = append(steps, r.Chain.Text()...)
 		}

@@ -107,7 +107,7 @@ type farmChain struct {
 // farmChains returns the farms that this agent chooses from: those of its routes, all configured
 // farms if the Athena API is enabled, and their fallbacks. Farms known only from peers are omitted.
 func farmChains(cfg *config.Config, s *node.Snapshot) (all []farmChain) {
-	for r := range farmRoutes(cfg) {
+	for r := range balancedRoutes(cfg) {
 		for _, name := range reachableFarms(s, r.Farm) {
 			all = append(all, farmChain{r.Chain, name})
 		}
@@ -136,7 +136,7 @@ func configuredFarms(cfg *config.Config) (names []string) {
 	for i := range cfg.Serve {
 		add(cfg.Serve[i].Farm)
 	}
-	for r := range farmRoutes(cfg) {
+	for r := range balancedRoutes(cfg) {
 		add(r.Farm)
 	}
 	return names

@@ -126,5 +126,6 @@ var remedyByReason = map[string]string{
 	"timeout":         "check the server's log, or raise response_head",
 	"disbelieved":     "compare gossip.accept and gossip.keys on both hosts",
 	"loop":            "point origin or url at the web server, not at an agent",
+	"service":         "start the authentication service, or check its log",
 	"users":           "add credentials to the URL, as in https://USER:PASSWORD@host/",
 }

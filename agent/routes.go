@@ -217,6 +217,25 @@ func farmRoutes(cfg *config.Config) iter.Seq[config.Route] {
 	}
 }
 
+// balancedRoutes returns farmRoutes, and then each route with forward_auth as a route to the farm
+// of its service.
+func balancedRoutes(cfg *config.Config) iter.Seq[config.Route] {
+	return func(yield func(config.Route) bool) {
+		for r := range farmRoutes(cfg) {
+			if !yield(r) {
+				return
+			}
+		}
+		for _, r := range cfg.Route {
+			if a := r.ForwardAuth; a != nil {
+				if r.Farm, r.Chain, r.WhenEmpty = a.Farm, a.Chain, ""; !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // describeFarmlessRoute describes the action of a route that has no farm.
 func describeFarmlessRoute(r config.Route) string {
 	switch {

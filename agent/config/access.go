@@ -18,7 +18,7 @@ type Access struct {
 }
 
 // accessKeys are the settings that inherit = true passes on.
-var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users"}
+var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users", "forward_auth"}
 
 // readInherit reads route.inherit. A route that sets a chain without a farm inherits by default.
 func readInherit(s *section) proxy.Inheritance {

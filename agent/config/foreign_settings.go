@@ -122,6 +122,7 @@ var foreignSettings = []struct{ keys, instead string }{
 		"auth auth_basic basic_auth auth_basic_user_file htpasswd",
 		"set users to an htpasswd file in the [[route]]",
 	},
+	{"auth_request forwardauth", "set forward_auth in the [[route]]"},
 	{
 		"return respond deny redir whitelist allowlist blacklist blocklist denylist",
 		"set answer = 403, redirect, allow or deny in a [[route]]",

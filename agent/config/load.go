@@ -119,9 +119,10 @@ type parser struct {
 	serveTables, farmTables, routeTables []*section
 	memberTables                         [][]*section    // by farm
 	rewriteTargets                       []rewriteTarget // by route; zero for routes without "to"
-	sendLines                            []int           // line of each cfg.Gossip.Send
-	peerLines                            []int           // line of each cfg.Gossip.Peers
-	acceptLines                          []int           // line of each cfg.Gossip.Accept
+	authTargets                          []authTarget
+	sendLines                            []int // line of each cfg.Gossip.Send
+	peerLines                            []int // line of each cfg.Gossip.Peers
+	acceptLines                          []int // line of each cfg.Gossip.Accept
 }
 
 // parse reads each table and then runs the checks that involve several tables.
@@ -157,6 +158,7 @@ func (p *parser) parse(top *section) {
 	p.readCookie(top.Section("cookie"))
 	p.readMirrors(top.Sections("mirror"))
 	p.resolveRewriteTargets()
+	p.resolveAuthTargets()
 	if !p.Broken { // after a syntax error, tables may be missing or misread
 		top.ReportUnknownKeys()
 		p.checkNode()

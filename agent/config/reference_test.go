@@ -20,6 +20,7 @@ address = "10.58.4.1:80"
 [[farm]]
 [[farm.member]]
 [[route]]
+[route.forward_auth]
 [[listen]]
 [[listen.certificates]]
 [[mirror]]

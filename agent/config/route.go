@@ -188,8 +188,10 @@ func (p *parser) warnRoute(s *section, r Route) {
 // member, so that it has states and statistics and appears on the status page. Both are named
 // host:port, which no explicit farm can be. Like all members, it receives the client's Host header.
 
-// rewriteTarget is the parsed URL of route.to.
+// rewriteTarget is the parsed URL of route.to or of route.forward_auth.
 type rewriteTarget struct {
+	table   *section // holds the URL
+	key     string   // in table
 	text    string
 	scheme  string
 	host    string   // as written, without the port
@@ -224,7 +226,7 @@ func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
 		p.Wrong(s.LineOf("to"), "route.to is %q: %v", text, err)
 		return rewriteTarget{}
 	}
-	r.To = g.path
+	r.To, g.table, g.key = g.path, s, "to"
 	return g
 }
 
@@ -297,20 +299,20 @@ func (g *rewriteTarget) implicitFarmName() string {
 func (p *parser) resolveRewriteTargets() {
 	for i, g := range p.rewriteTargets {
 		if g.path != "" {
-			p.cfg.Route[i].Farm = p.farmForTarget(i, &g)
+			p.cfg.Route[i].Farm = p.farmForTarget(&g)
 		}
 	}
 }
 
 // farmForTarget returns the farm that g refers to, or "" after recording an error.
-func (p *parser) farmForTarget(route int, g *rewriteTarget) string {
+func (p *parser) farmForTarget(g *rewriteTarget) string {
 	reportError := func(problem string) string {
-		p.Wrong(p.routeTables[route].LineOf("to"), "route.to is %q: %s", g.text, problem)
+		p.Wrong(g.table.LineOf(g.key), "%s is %q: %s", g.table.FullKey(g.key), g.text, problem)
 		return ""
 	}
 	switch isFarm := g.url == nil || p.mentionsFarm(g.host); {
 	case !isFarm:
-		return p.ensureImplicitFarm(route, g)
+		return p.ensureImplicitFarm(g)
 	case g.hasPort:
 		return reportError("remove the port; each member of a farm has its own")
 	case g.scheme != "http":
@@ -325,26 +327,26 @@ func (p *parser) mentionsFarm(name string) bool {
 }
 
 // ensureImplicitFarm returns the single-member farm for a server URL, creating it on first use.
-func (p *parser) ensureImplicitFarm(route int, g *rewriteTarget) string {
-	s, name := p.routeTables[route], g.implicitFarmName()
-	line := s.LineOf("to")
+func (p *parser) ensureImplicitFarm(g *rewriteTarget) string {
+	s, name := g.table, g.implicitFarmName()
+	line, key := s.LineOf(g.key), s.FullKey(g.key)
 	if i := p.farmPosition(name); i >= 0 {
 		if o := p.cfg.Farm[i].Member[0].URL; o.Scheme != g.scheme {
-			p.Wrong(line, "route.to is %q, but another route uses %s:// for the same port: "+
-				"use the scheme that the server expects in both", g.text, o.Scheme)
+			p.Wrong(line, "%s is %q, but another route uses %s:// for the same port: "+
+				"use the scheme that the server expects in both", key, g.text, o.Scheme)
 		}
 		return name
 	}
 	if l := p.ownListenerFor(g.url); l != "" && !p.announceOnly {
 		p.Wrong(line,
-			"route.to %q points to this agent, which listens on %q: use a farm name or another host",
-			g.text, l)
+			"%s %q points to this agent, which listens on %q: use a farm name or another host",
+			key, g.text, l)
 		return ""
 	}
 	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.hasPort && p.sendsBeats() {
-		p.Odd(line, "route.to is %q, and %q is not a farm in this file, so it is treated as a "+
+		p.Odd(line, "%s is %q, and %q is not a farm in this file, so it is treated as a "+
 			"host: add the port, %q, or, if it is a farm that other nodes serve, "+
-			"add [[farm]] name = %q with a chain", g.text, g.host, g.url.Host, g.host)
+			"add [[farm]] name = %q with a chain", key, g.text, g.host, g.url.Host, g.host)
 	}
 	none := p.None("farm")
 	p.cfg.Farm = append(p.cfg.Farm, Farm{
@@ -554,7 +556,7 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
-	"compress_min_size",
+	"compress_min_size", "forward_auth",
 }
 
 // readRules reads a route's access rules, limits and header edits.
@@ -564,7 +566,7 @@ func (p *parser) readRules(s *section) proxy.Rules {
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
 		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
-		Responses: p.readResponseRules(s),
+		Responses: p.readResponseRules(s), ForwardAuth: p.readForwardAuth(s),
 	}
 	var allowOK, denyOK bool
 	r.Allow, allowOK = p.readClientNetworks(s, "allow")
