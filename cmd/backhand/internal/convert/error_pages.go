@@ -89,6 +89,9 @@ func convertNginxErrorPages(r *rule, proxied bool, files map[pageURL]string) {
 	}
 	// The first directive for a status wins.
 	for _, d := range slices.Backward(r.scope.findInnermost("error_page")) {
+		if d.arg(0) == "401" && r.get(authLoginKey) != "" {
+			continue // see convertLoginPage
+		}
 		last := len(d.args) - 1
 		if last < 1 || strings.HasPrefix(d.arg(last-1), "=") {
 			d.addNote(NotConverted, "an error page cannot change the status")

@@ -376,6 +376,9 @@ func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, hos
 		r.editHeader(requestHeadersKey, "Host", host, false, true, d)
 	}
 	for _, d := range headers {
+		if convertIdentityHeader(s, r, d) {
+			continue
+		}
 		value, known := n.translateVariables(strings.ReplaceAll(d.arg(1), "$proxy_host", host))
 		r.editHeader(requestHeadersKey, d.arg(0), value, false, known && !strings.Contains(value, "$"), d)
 	}
@@ -401,6 +404,10 @@ func setBuffering(s scope, r *rule, pass *directive) {
 
 func (n nginxConverter) convertAddHeader(s scope, r *rule) {
 	for _, d := range s.findInnermost("add_header") {
+		if name, _ := findAuthHeader(s, r, d.arg(1)); name == "Set-Cookie" && d.matches("*/set-cookie") {
+			d.setDefaultNote(NotNeeded, reasonAuthCookies)
+			continue
+		}
 		value, known := n.translateVariables(d.arg(1))
 		r.editHeader(responseHeadersKey, d.arg(0), value, r.get(responseHeadersKey+"."+tomlString(d.arg(0))) == "", known && !strings.Contains(value, "$"), d)
 	}
@@ -417,6 +424,7 @@ func (n nginxConverter) convertAccessControl(s scope, r *rule) []*rule {
 	for _, d := range s.findInnermost("limit_req") {
 		n.convertLimitReq(r, d)
 	}
+	n.convertAuthRequest(s, r)
 	return rules
 }
 

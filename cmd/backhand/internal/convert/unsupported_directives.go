@@ -21,8 +21,8 @@ const (
 	reasonNoResolver   = "the agent uses the system's resolver"
 	reasonNoCRL        = "the agent does not check revocation: issue certificates from a new CA, or " +
 		"check them on the members"
-	reasonUnsupportedAuth = "the agent checks only addresses, htpasswd files and client certificates: use " +
-		"allow, users or client_cert, or check on the members"
+	reasonUnsupportedAuth = "the agent has no such check: use allow, users, client_cert or forward_auth, " +
+		"or check on the members"
 	reasonUnsupportedRewrite = "no route is known to be equivalent: write one with path_regex and to or redirect"
 	reasonNoWAF              = "the agent has no web application firewall: run it on the members"
 	reasonHeadersPerRoute    = "headers are set, added or removed for a whole route: use request_headers or " +

@@ -62,7 +62,7 @@ func (s *site) addHost(d *directive, host string) {
 func (s *site) restrictsAccess() bool {
 	return slices.ContainsFunc(s.rules, func(r *rule) bool {
 		return r.returnsErrorStatus() && r.entries[0].sources != nil || r.earlyResponder != nil && r.returnsErrorStatus() ||
-			r.get("allow")+r.get("users")+r.get("client_cert")+r.get("rate") != ""
+			r.get("allow")+r.get("users")+r.get("client_cert")+r.get("rate")+r.get(authURLKey) != ""
 	})
 }
 
