@@ -40,6 +40,7 @@ func requirements() []requirement {
 		{"curl", requireProgram("curl"), "curl"},
 		{"nghttp", requireProgram("nghttp"), "nghttp2-client"},
 		{"h2load", requireProgram("h2load"), "nghttp2-client"},
+		{"oauth2-proxy", requireProgram("oauth2-proxy"), ""}, // .ci/run installs it
 		{"prometheus", requireProgram("promtool"), "prometheus"},
 		{"python3", requireProgram("python3"), "python3"},
 		{"python3-h2", requireFile("/usr/lib/python3/dist-packages/h2/connection.py"), "python3-h2"},
