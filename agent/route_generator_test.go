@@ -70,6 +70,13 @@ var routeSettings = []routeSetting{
 	{key: "users", percent: 7, values: quoted("{dir}/users{n}"), admit: func(c *testClient, except int) {
 		c.header.Set("Authorization", basicAuthorization(fmt.Sprint("except", except)))
 	}},
+	{key: "forward_auth", percent: 8, values: []string{
+		`{ url = "http://auth/{n}" }`,
+		`{ url = "http://auth/{n}", copy_headers = ["Remote-User"], login = "/login?rd={uri}" }`,
+		`{ url = "{auth}/{n}?a", timeout = "1m", chain = ["byRandom"], request_headers = { X-A = "{uri}", "+X-B" = "b" } }`,
+	}, admit: func(c *testClient, except int) {
+		c.header.Set("Session", fmt.Sprint("except/", except))
+	}},
 	{key: "rate", percent: 7, values: quoted("10000{n}/s")},
 	{key: "burst", percent: 30, values: []string{"50000"}, applies: has("rate")},
 
@@ -189,6 +196,9 @@ member = [{ name = "web1", url = "{web}" }]
 [[farm]]
 name = "api"
 member = [{ name = "api1", url = "{api}" }]
+[[farm]]
+name = "auth"
+member = [{ name = "auth1", url = "{auth}" }]
 [[farm]]
 name = "down"
 forward_down = %q

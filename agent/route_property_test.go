@@ -122,6 +122,14 @@ func newRouteFiles(t *testing.T) *routeTester {
 		t.Cleanup(s.Close)
 		rt.placeholders = append(rt.placeholders, "{"+farm+"}", s.URL)
 	}
+	// The session except/N is valid for the services of all routes but number N.
+	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if session := r.Header.Get("Session"); session == "" || session == "except"+r.URL.Path {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	t.Cleanup(auth.Close)
+	rt.placeholders = append(rt.placeholders, "{auth}", auth.URL)
 	var err error
 	if rt.env, err = config.System(); err != nil {
 		t.Fatal(err)
