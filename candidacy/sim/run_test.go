@@ -223,7 +223,7 @@ chain = ["byTraffic"]
 chain = ["byTraffic", "orElse"]
 `))
 	without, few, many := rep.Rows[2], rep.Rows[1], rep.Rows[3]
-	if without.Refusals != 0 || few.Refusals > 0.1 || many.Refusals < 0.01 || many.Refusals > 1.5 {
+	if without.Refusals != 0 || few.Refusals > 0.1 || many.Refusals < 0.15 || many.Refusals > 1.5 {
 		t.Errorf("refusals a request: %v without a limit, %v with 1 front, %v with 40", without.Refusals, few.Refusals, many.Refusals)
 	}
 	if many.Mean >= without.Mean {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -27,25 +28,62 @@ func learningMeter(cpus float64) *Meter {
 	return m
 }
 
+func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
+	m, now := learningMeter(4), 0.0
+	for range 40 {
+		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+	}
+	if got := read(m, at(now)).Slots; got != 1 {
+		t.Errorf("capacity of a single worker is %v", got)
+	}
+}
+
+// Cold workers are slow while many requests are active, but those requests overtake each other.
 func TestSlownessIsNotLearnedAsLowCapacity(t *testing.T) {
-	for _, tc := range []struct {
-		name  string
-		batch []float64
-		want  float64
-	}{
-		{"one worker", []float64{0.1, 0.2, 0.3, 0.4}, 1},
-		{"four cold workers", []float64{0.4, 0.35, 0.3, 0.25}, 4},
-	} {
-		m, now := learningMeter(4), 0.0
-		for range 40 {
-			now = serve(m, now, 0.1)
+	for overtaken, want := range map[float64]float64{0: 1, 3: 4} {
+		var f capacityFit
+		var got float64
+		for range 100 {
+			f.add(4, 1, 0, 0, 1)
+			got = f.add(4, 4, overtaken, math.Log(4), 1)
 		}
-		for range 20 {
-			now = serve(m, now, tc.batch...)
+		if got != want {
+			t.Errorf("after overtaking %v requests, capacity is %v, want %v", overtaken, got, want)
 		}
-		if got := read(m, at(now)).Slots; got != tc.want {
-			t.Errorf("%s: capacity is %v, want %v", tc.name, got, tc.want)
+	}
+}
+
+func TestNoiseFarBelowCapacityIsNotLearned(t *testing.T) {
+	var f capacityFit
+	for range 50 {
+		f.add(8, 1, 0, -0.3, 1)
+		if got := f.add(8, 3, 0, 0.3, 1); got != 8 {
+			t.Fatalf("capacity is %v, want 8", got)
 		}
+	}
+}
+
+func TestCapacityDoesNotExceedTheConcurrencyTried(t *testing.T) {
+	var f capacityFit
+	for range 200 {
+		f.add(4, 3, 0, 0.3, 1)
+		if got := f.add(4, 6, 0, -0.3, 1); got > 7 {
+			t.Fatalf("capacity is %v after at most 6 requests at once", got)
+		}
+	}
+}
+
+func TestNothingIsLearnedBesideLongPolls(t *testing.T) {
+	m, now := learningMeter(4), 0.0
+	for range 40 {
+		now = serve(m, now, 0.1)
+	}
+	admit(m, at(now), 9, 100)
+	for range 100 {
+		now = serve(m, now, 0.1)
+	}
+	if got := read(m, at(now)).Slots; got != 4 {
+		t.Errorf("capacity is %v, want 4", got)
 	}
 }
 
@@ -59,6 +97,17 @@ func TestCacheHitsAreNotLearnedAsCapacity(t *testing.T) {
 	}
 	if got := read(m, at(now)).Slots; got > 3 {
 		t.Errorf("capacity is %v after two concurrent misses, want at most 3", got)
+	}
+}
+
+func TestStallIsNotLearnedAsCapacity(t *testing.T) {
+	m, now := learningMeter(8), 0.0
+	for range 100 {
+		now = serve(m, now, 0.1, 0.1)
+	}
+	serve(m, now, slices.Repeat([]float64{5}, 8)...)
+	if got := read(m, at(now+5)).Slots; got != 8 {
+		t.Errorf("capacity is %v, want 8", got)
 	}
 }
 

@@ -19,9 +19,8 @@ const (
 // limiter protects an origin from more concurrent requests than it can use. It has no limit until
 // there is evidence of overload, and never lowers one. The Meter's mutex guards it.
 type limiter struct {
-	enabled bool
-	limit   int // maximum active requests; 0 means no limit
-	queue   waitQueue
+	limit int // maximum active requests; 0 means no limit
+	queue waitQueue
 
 	// The origin's state when it last had no backlog.
 	slots           float64
@@ -31,20 +30,19 @@ type limiter struct {
 	// Evidence collected since then; old events lose weight.
 	elapsed, arrivals, completions float64
 	work                           float64 // sum of the arrivals' typical times
-	samples, slowdown              float64 // count and sum of slowdowns, see capacityFit
+	slowdown                       average // logarithms of response times relative to the typical ones
 
 	// The limit is suspended when the origin contradicts the model of a saturated server.
 	suspendedAt, suspendedUntil time.Duration
 
-	effect  limitEffect   // since the origin last had no backlog
-	calmAt  time.Duration // when that was
-	busiest *classState   // the class with the most requests in flight
+	calmAt             time.Duration // when the origin last had no backlog
+	unlimited, limited average       // slowdowns since then, see isIneffective
+	busiest            *classState   // the class with the most requests in flight
 
 	abandoned   float64       // recent share of requests whose clients gave up after a long wait
 	collapsedAt time.Duration // when that share rose above a half
 	timeout     float64       // the last such wait in seconds
 
-	queued, skipped    int     // requests that entered the queue, and that then skipped it
 	expectedThroughput float64 // throughput that the limit must sustain
 	deficit            float64 // completions short of expectedThroughput
 	limitReachedAt     time.Duration
@@ -53,17 +51,16 @@ type limiter struct {
 // addSample records the slowdown of a successful request.
 func (l *limiter) addSample(r *Metered, c *classState, slowdown float64) {
 	if l.limit == 0 || r.waiter != nil {
-		l.samples++
-		l.slowdown += slowdown
+		l.slowdown.add(slowdown)
 	}
 	if c.backlogSince != l.calmAt {
-		c.backlogSince, c.backlogSamples, c.backlogSlowdown = l.calmAt, 0, 0
+		c.backlogSince, c.backlog = l.calmAt, average{}
 	}
-	if r.waiter != nil {
-		l.effect.limited.add(r.concurrency, slowdown)
+	if excess := slowdown - math.Log(float64(r.concurrency))/2; r.waiter != nil {
+		l.limited.add(excess)
 	} else if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
-		l.effect.unlimited.add(r.concurrency, slowdown)
-		c.backlogSamples, c.backlogSlowdown = c.backlogSamples+1, c.backlogSlowdown+slowdown
+		l.unlimited.add(excess)
+		c.backlog.add(slowdown)
 	}
 }
 
@@ -81,11 +78,6 @@ func (l *limiter) addEnd(now time.Duration, abandoned bool, seconds float64) {
 // isCollapsed reports whether the origin mostly works for clients that have left.
 func (l *limiter) isCollapsed() bool { return l.abandoned > 0.5 }
 
-// isUnaffected reports whether a class has kept its speed during the current backlog.
-func (l *limiter) isUnaffected(c *classState) bool {
-	return c.backlogSince == l.calmAt && c.backlogSamples >= 6 && c.backlogSlowdown < c.backlogSamples*math.Log(1.35)
-}
-
 // limitForCapacity returns a limit that keeps an origin with that many slots busy.
 func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
 
@@ -94,7 +86,7 @@ func (m *Meter) adjustLimit(dt float64) {
 	const throughputMemory, evidenceMemory = 8, 4 // seconds
 	l, active := &m.limiter, m.active()
 	switch {
-	case !l.enabled:
+	case !m.options.Protect:
 	case l.limit > 0:
 		m.checkLimit(dt)
 	case active <= limitForCapacity(min(l.slots, m.slots)) && !m.limitSuspended() || l.slots == 0:
@@ -104,7 +96,7 @@ func (m *Meter) adjustLimit(dt float64) {
 		l.throughput += (l.completions - l.throughput*(l.elapsed+dt)) /
 			(min((m.updatedAt-m.firstRequestAt).Seconds(), throughputMemory) + l.elapsed + dt)
 		l.decayEvidence(0)
-		l.effect, l.calmAt = limitEffect{}, m.updatedAt
+		l.unlimited, l.limited, l.calmAt = average{}, average{}, m.updatedAt
 	default:
 		if l.elapsed += dt; l.elapsed > max(evidenceMemory, 16*m.meanCost) {
 			l.decayEvidence(0.5)
@@ -120,7 +112,7 @@ func (m *Meter) detectOverload(active int) {
 	switch {
 	case l.isCollapsed() && (l.arrivals > 1.5*l.throughput*l.elapsed || (m.updatedAt-l.collapsedAt).Seconds() > l.timeout):
 		// After a long stall, the origin may never catch up with the work of clients that have left.
-		l.expectedThroughput, l.suspendedUntil, l.effect = 0, 0, limitEffect{}
+		l.expectedThroughput, l.suspendedUntil, l.unlimited = 0, 0, average{}
 		l.setLimit(limit, m.updatedAt)
 	case l.baselineSamples < minBaselineSamples || m.updatedAt-m.firstRequestAt < calmPeriod:
 		l.slots = m.slots
@@ -128,7 +120,7 @@ func (m *Meter) detectOverload(active int) {
 		if active > limit {
 			l.suspendedUntil = min(m.updatedAt+2*calmPeriod, l.suspendedAt+maxLimitSuspension)
 		}
-	case l.stalled() || m.turnover.isLow():
+	case l.stalled() || m.hasIdleCrowd():
 		m.suspendLimit()
 	case active >= 2*limit && l.saturated(active):
 		l.expectedThroughput = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
@@ -137,7 +129,7 @@ func (m *Meter) detectOverload(active int) {
 }
 
 func (l *limiter) setLimit(limit int, now time.Duration) {
-	l.limit, l.deficit, l.limitReachedAt, l.queued, l.skipped = limit, 0, now, 0, 0
+	l.limit, l.deficit, l.limitReachedAt = limit, 0, now
 	l.decayEvidence(0)
 }
 
@@ -152,12 +144,8 @@ func (m *Meter) limitSuspended() bool { return m.updatedAt < m.limiter.suspended
 // decayEvidence multiplies the weight of the evidence by keep.
 func (l *limiter) decayEvidence(keep float64) {
 	l.elapsed, l.arrivals, l.completions = keep*l.elapsed, keep*l.arrivals, keep*l.completions
-	l.work *= keep
-	l.samples, l.slowdown = keep*l.samples, keep*l.slowdown
+	l.work, l.slowdown = keep*l.work, average{keep * l.slowdown.count, keep * l.slowdown.sum}
 }
-
-// slowerThan reports whether responses take more than factor times their typical time.
-func (l *limiter) slowerThan(factor float64) bool { return l.slowdown > l.samples*math.Log(factor) }
 
 // stalled reports whether throughput has dropped without a rise in arrivals, as it does when a
 // database slows down. Such an origin needs more concurrency, not less.
@@ -168,17 +156,13 @@ func (l *limiter) stalled() bool {
 
 // saturated reports whether more demand has raised response times instead of throughput.
 func (l *limiter) saturated(active int) bool {
-	slow := l.samples >= 6 && l.slowerThan(1.3*math.Exp(0.7/math.Sqrt(l.samples)))
+	slow := l.slowdown.count >= 6 && l.slowdown.exceeds(1.3*math.Exp(0.7/math.Sqrt(l.slowdown.count)))
 	// An origin that thrashes returns too few responses to measure. Half would be back by now.
 	overdue := l.elapsed*l.arrivals >= 2*l.work && l.completions < l.arrivals/3 &&
-		(l.samples < 3 || l.slowerThan(1.2))
+		(l.slowdown.count < 3 || l.slowdown.exceeds(1.2))
 	return (slow || overdue) && l.arrivals+l.completions > 2*l.throughput*l.elapsed &&
 		float64(active) >= l.completions/l.elapsed*minBacklogDuration.Seconds()
 }
-
-// originCallsItself reports whether many requests skip the queue. The admitted requests then mostly
-// wait for those, so their number does not show how busy the origin is.
-func (l *limiter) originCallsItself() bool { return l.skipped >= 3 && 5*l.skipped > l.queued }
 
 // checkLimit raises or lifts a limit that costs throughput or is no longer needed.
 func (m *Meter) checkLimit(dt float64) {
@@ -186,12 +170,11 @@ func (m *Meter) checkLimit(dt float64) {
 	if l.queue.Len() > 0 && !l.isCollapsed() {
 		l.deficit += 0.7 * l.expectedThroughput * dt
 	}
-	l.deficit = max(l.deficit-l.completions, 0)
-	l.completions = 0
-	switch measured := l.samples >= 8; {
-	case l.deficit > max(8, l.expectedThroughput/4), l.originCallsItself(), l.effect.isIneffective() && !l.isCollapsed():
+	l.deficit, l.completions = max(l.deficit-l.completions, 0), 0
+	switch measured := l.slowdown.count >= 8; {
+	case l.deficit > max(8, l.expectedThroughput/4), l.isIneffective() && !l.isCollapsed():
 		m.suspendLimit()
-	case measured && l.queue.Len() > 0 && !l.slowerThan(1.15): // the origin has idle workers
+	case measured && l.queue.Len() > 0 && !l.slowdown.exceeds(1.15): // the origin has idle workers
 		l.setLimit(l.limit+l.limit/2+1, m.updatedAt)
 	case measured:
 		l.decayEvidence(0)
@@ -210,7 +193,8 @@ func (m *Meter) isAtLimit() bool { return m.limiter.limit > 0 && m.active() >= m
 // it may have workers of its own, so the others pass until they are a crowd themselves.
 func (m *Meter) mustQueue(c *classState) bool {
 	l := &m.limiter
-	if !m.isAtLimit() || l.isUnaffected(c) {
+	keptSpeed := c.backlogSince == l.calmAt && c.backlog.count >= 6 && !c.backlog.exceeds(1.35)
+	if !m.isAtLimit() || keptSpeed {
 		return false
 	}
 	others := m.inFlight - m.waiting - l.busiest.inFlight
@@ -220,38 +204,31 @@ func (m *Meter) mustQueue(c *classState) bool {
 // admitQueued starts as many queued requests as the limit allows.
 func (m *Meter) admitQueued() {
 	for l := &m.limiter; l.queue.Len() > 0 && !m.isAtLimit(); {
-		m.admitWaiter(l.queue.next(m.updatedAt, float64(l.limit)))
+		m.admitWaiter(l.queue.next(m.updatedAt))
 	}
 }
 
 // admitWaiter moves a request from the queue to the origin.
 func (m *Meter) admitWaiter(w *waiter) {
 	m.limiter.queue.remove(w)
-	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.turnover.ended
+	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.ended
 	if w.wake != nil {
 		w.wake()
 	}
 }
 
-// limitEffect compares response times with and without a concurrency limit. Without one, a
-// saturated origin looks like one that has become slower while its traffic rose. With one, only a
-// saturated origin responds faster, in proportion to the drop in concurrency.
-type limitEffect struct{ unlimited, limited slowdownSums }
+// average is a mean with the number of its samples.
+type average struct{ count, sum float64 }
 
-// slowdownSums sums requests' slowdowns (see capacityFit) and the logarithms of their concurrency.
-type slowdownSums struct{ count, sum, logConcurrencySum float64 }
+func (a *average) add(v float64) { a.count, a.sum = a.count+1, a.sum+v }
 
-func (s *slowdownSums) add(level int, slowdown float64) {
-	s.count++
-	s.sum += slowdown
-	s.logConcurrencySum += math.Log(float64(level))
-}
+// exceeds reports whether the mean, which is a logarithm, is above that of factor.
+func (a average) exceeds(factor float64) bool { return a.sum > a.count*math.Log(factor) }
 
-// isIneffective reports whether the origin is slow for a reason other than its concurrency: the
-// limit has cut response times by far less than it has cut concurrency.
-func (e *limitEffect) isIneffective() bool {
-	u, l := e.unlimited, e.limited
-	time, concurrency := u.sum/u.count-l.sum/l.count, u.logConcurrencySum/u.count-l.logConcurrencySum/l.count
-	noise := 0.2 * math.Sqrt(1/u.count+1/l.count)
-	return u.count >= 6 && l.count >= 8 && time+noise < concurrency/2
+// isIneffective reports whether the origin is slow for a reason other than its concurrency. Under a
+// limit, a saturated origin responds faster in proportion to the drop in concurrency. This one has
+// gained clearly less than half of that.
+func (l *limiter) isIneffective() bool {
+	a, b := l.unlimited, l.limited
+	return a.count >= 6 && b.count >= 8 && b.sum/b.count > a.sum/a.count+0.2*math.Sqrt(1/a.count+1/b.count)
 }

@@ -49,11 +49,8 @@ func TestQueueOrder(t *testing.T) {
 		for _, wait := range tc.waits {
 			q.add(time.Minute - wait)
 		}
-		if got := time.Minute - q.next(time.Minute, 0.1).since; got != tc.want {
+		if got := time.Minute - q.next(time.Minute).since; got != tc.want {
 			t.Errorf("%s: admitted a request that has waited %v, want %v", tc.name, got, tc.want)
-		}
-		if got := time.Minute - q.next(time.Minute, 4).since; got != tc.waits[0] {
-			t.Errorf("%s: passed over a request although the queue is short", tc.name)
 		}
 	}
 }
@@ -93,14 +90,15 @@ func TestLimitThatStopsThroughputIsLifted(t *testing.T) {
 	}
 }
 
-func TestLimitIsLiftedIfManyRequestsSkipTheQueue(t *testing.T) {
+func TestSuspensionLastsAsLongAsTheBacklog(t *testing.T) {
 	m := limitedMeter()
-	all, _ := admit(m, at(0), 1, 12)
-	for i := 9; i < 12; i++ {
-		all[i].SkipQueue()
-	}
-	if s := read(m, at(0.01)); s.Queued != 0 {
-		t.Errorf("%d requests are still queued", s.Queued)
+	m.suspendLimit()
+	m.limiter.baselineSamples, m.firstRequestAt = minBaselineSamples, -time.Minute
+	admit(m, at(0), 1, 40)
+	for second := 1.0; second < 30; second++ {
+		if read(m, at(second)); !m.limitSuspended() {
+			t.Fatalf("the suspension ended after %v s", second)
+		}
 	}
 }
 
@@ -126,10 +124,10 @@ func TestLimitIsIneffectiveOnlyWithClearEvidence(t *testing.T) {
 		{"a slow database", 40, 1, true},
 		{"a difference within the noise", 13, 1.08, false},
 	} {
-		var e limitEffect
+		var e limiter
 		for range 8 {
-			e.unlimited.add(tc.concurrency, math.Log(tc.speedup))
-			e.limited.add(10, 0)
+			e.unlimited.add(math.Log(tc.speedup / math.Sqrt(float64(tc.concurrency))))
+			e.limited.add(-math.Log(10) / 2)
 		}
 		if got := e.isIneffective(); got != tc.want {
 			t.Errorf("%s: ineffective: %v, want %v", tc.name, got, tc.want)
@@ -150,6 +148,18 @@ func TestLastingCollapseSetsALimit(t *testing.T) {
 		for i := 0; second >= 3 && i < len(batch); i++ {
 			all[second-3][i].End(at(float64(second)), GaveUp, 0, false)
 		}
+	}
+}
+
+func TestRequestsThatNeedNoWorkerAreNotQueued(t *testing.T) {
+	m := limitedMeter()
+	m.meanCost = 0.1
+	m.classes.forClass(3).add(math.Log(0.001))
+	admit(m, at(0), 1, 10)
+	admit(m, at(0), 2, 10)
+	_, files := admit(m, at(0), 3, 20)
+	if _, polls := admit(m, at(0), 4, 20); files > 0 || polls > 0 {
+		t.Errorf("queued %d static files, and %d requests of a class without a response", files, polls)
 	}
 }
 

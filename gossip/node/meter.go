@@ -27,7 +27,6 @@ type Meter struct {
 
 	// Over the last few seconds, see muDecay and errorWindow.
 	decayedCompletions, decayedBusySeconds float64 // their ratio is Mu
-	decayedAt                              time.Duration
 	recentErrors                           errorLog
 	health                                 outlierDetector
 
@@ -36,27 +35,19 @@ type Meter struct {
 	serveTime time.Duration // moving average
 
 	firstRequestAt time.Duration
-	turnover       turnover
+	ended          uint64 // requests that were neither streams nor cheap
 	limiter        limiter
+	idleCrowd      float64 // see hasIdleCrowd
 	meanCost       float64 // recent mean of the requests' typical times, in seconds
-	parallelism    float64 // recent maximum of the requests seen to run at once, up to the CPUs
 	fit            capacityFit
 	classes        classStates
-	classWeight    float64 // the sum of the classes' weights
 }
 
 const (
-	// muDecay is the time constant of the exponential decay of Mu's inputs.
-	muDecay = 3 * time.Second
-	// idleMuDecay replaces it without requests, so that a quiet farm remembers its slow members.
-	idleMuDecay = time.Minute
+	// Mu's inputs decay more slowly without requests, so that a quiet farm knows its slow members.
+	muDecay, idleMuDecay = 3 * time.Second, time.Minute
 	// priorCompletions is the weight of the prior for Mu, in completions.
 	priorCompletions = 2
-	// decayStep is the minimum time between decays, because an exponential per request would
-	// dominate the cost. It shifts both inputs equally, by at most 0.33%, so Mu is barely affected.
-	decayStep = 10 * time.Millisecond
-	// minBusySeconds bounds the decay, so that an idle origin without a prior keeps its last Mu.
-	minBusySeconds = 1e-9
 	// serveTimeWeight is the weight of the newest request in ServeTime.
 	serveTimeWeight = 1.0 / 64
 )
@@ -80,9 +71,9 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 	defer m.mu.Unlock()
 	m.advance(now)
 	if !o.Learn || o.Slots != m.options.Slots {
-		m.slots, m.parallelism = o.Slots, 0
+		m.slots, m.fit = o.Slots, capacityFit{}
 	}
-	if m.options, m.limiter.enabled = o, o.Protect; !o.Protect {
+	if m.options = o; !o.Protect {
 		m.limiter.limit = 0
 		m.admitQueued()
 	}
@@ -103,9 +94,7 @@ func (m *Meter) SetSlots(slots float64, now time.Time) {
 }
 
 // SetPrior sets the service rate per slot to assume while there are few samples, normally
-// [Farm.Mu]. It weighs as much as two completions, so one long request does not make an origin
-// look slow, and an origin left idle for being slow is tried again. Zero or an invalid rate means
-// no prior.
+// [Farm.Mu]. It weighs as much as two completions. Zero or an invalid rate means no prior.
 func (m *Meter) SetPrior(mu float64) {
 	if !(mu > 0 && mu <= math.MaxFloat64 && priorCompletions/mu <= math.MaxFloat64) {
 		mu = 0
@@ -158,7 +147,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		return false
 	}
 	*r = Metered{meter: m, job: job, startedAt: m.updatedAt, concurrency: m.active() + 1, waiting: job.Stream}
-	r.endedAtStart, m.firstRequestAt = m.turnover.ended, cmp.Or(m.firstRequestAt, m.updatedAt)
+	r.endedAtStart, m.firstRequestAt = m.ended, cmp.Or(m.firstRequestAt, m.updatedAt)
 	if job.Stream {
 		m.waiting++
 	} else {
@@ -171,16 +160,15 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 
 // countArrival counts a request that is not a stream, and queues it if necessary.
 func (m *Meter) countArrival(r *Metered) {
-	const unknown = 5 // seconds assumed for a class without samples
 	l, class := &m.limiter, m.classes.forClass(r.job.Class)
 	if r.counted = class; l.busiest == nil || class.inFlight >= l.busiest.inFlight {
 		l.busiest = class
 	}
-	if m.relativeCost(r.job.Class) > cheapRequestCost {
-		l.arrivals, l.work = l.arrivals+1, l.work+cmp.Or(class.seconds, unknown)
+	// A crowd of requests whose class has never had a response is probably long polls.
+	if m.relativeCost(r.job.Class) > cheapRequestCost && class.samples > 0 {
+		l.arrivals, l.work = l.arrivals+1, l.work+class.seconds
 		if m.mustQueue(class) {
 			r.waiter = l.queue.add(m.updatedAt)
-			l.queued++
 		}
 	}
 	class.inFlight++
@@ -227,37 +215,25 @@ func (m *Meter) recordResponseTime(r *Metered) {
 	}
 	logTime, known := math.Log(took.Seconds()), class.samples > 0
 	slowdown := logTime - class.logTime
-	drift := m.fit.drift
 	if !known || r.concurrency <= limitForCapacity(m.slots) && m.limiter.limit == 0 {
-		if change := class.add(logTime - math.Log(max(level/m.slots, 1))); known {
-			m.fit.drift += change * class.weight / max(m.classWeight, 1)
-		}
+		class.add(logTime - math.Log(max(level/m.slots, 1)))
 	}
 	m.meanCost += (min(class.seconds, 20*cmp.Or(m.meanCost, class.seconds)) - m.meanCost) / 64
 	if !known || cost <= cheapRequestCost {
 		return
 	}
-	m.turnover.add(level, r.endedAtStart)
+	ended := float64(m.ended - r.endedAtStart)
+	m.idleCrowd += (level - 2.5*min(ended, 8*level) - m.idleCrowd) / 8
 	m.limiter.addSample(r, class, slowdown)
-	// Requests are not typical before the first response, or during a stall or a collapse.
-	if !m.options.Learn || r.endedAtStart == 0 || m.turnover.isLow() || m.limitSuspended() || m.limiter.isCollapsed() {
-		return
+	// Responses are not typical during a stall or a collapse, or beside a crowd of long polls.
+	if m.options.Learn && !m.limitSuspended() && !m.limiter.isCollapsed() && !m.hasIdleCrowd() {
+		m.slots = m.fit.add(m.options.Slots, level, max(min(level-ended, float64(m.active())), 0), slowdown, cost*cost)
 	}
-	if slowdown > math.Log(4*level) {
-		return // no capacity explains it, so the origin was paused
-	}
-	m.fit.add(m.updatedAt, level, slowdown+drift, cost*cost)
-	class.weight, m.classWeight = class.weight+cost*cost, m.classWeight+cost*cost
-	// The requests that this one has overtaken ran beside it. If they have a CPU each, a rise in
-	// response times has another cause than concurrency, such as cold caches.
-	overtaken := min(r.concurrency-int(m.turnover.ended-r.endedAtStart), m.active())
-	m.parallelism = max(0.999*m.parallelism, min(float64(overtaken+1), m.options.Slots))
-	// A sudden crowd may be long polls or the backlog of a pause, so it must not raise the capacity.
-	if slots := m.fit.refit(m.updatedAt, m.slots); slots < m.slots || float64(m.active()) < 2*m.turnover.meanEnded+3 {
-		m.slots = slots
-	}
-	m.slots = max(m.slots, math.Round(m.parallelism))
 }
+
+// hasIdleCrowd reports whether most active requests are unrecognised long polls. If they were work,
+// about as many requests would end during a request as were active at its start (Little's law).
+func (m *Meter) hasIdleCrowd() bool { return m.idleCrowd > 3 }
 
 // recordWork records the end of a request that the origin has worked on.
 func (m *Meter) recordWork(r *Metered, result Result) {
@@ -268,15 +244,12 @@ func (m *Meter) recordWork(r *Metered, result Result) {
 	case class.isCacheHit(took):
 		l.arrivals, l.work = max(l.arrivals-1, 0), max(l.work-class.seconds, 0)
 	default:
-		if m.turnover.ended++; responded {
+		if m.ended++; responded {
 			l.completions++
 		}
 		l.addEnd(m.updatedAt, result == GaveUp && class.samples > 0 && took > max(2*class.seconds, 1), took)
 	}
-	if rate := m.serviceRate(); result == Rejected && rate > 0 {
-		// It may have skipped the work, so it must leave the speed as it is.
-		m.decayedCompletions += rate * took / max(float64(r.concurrency)/m.slots, 1)
-	} else if responded {
+	if responded {
 		m.decayedCompletions++
 	}
 	if result == Completed && !r.waitedLong && !r.waiting {
@@ -288,8 +261,7 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result Result, took time.D
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	m.inFlight--
-	if r.counted != nil {
+	if m.inFlight--; r.counted != nil {
 		r.counted.inFlight--
 	}
 	if r.waiting {
@@ -397,32 +369,16 @@ func (m *Meter) advance(now time.Time) {
 	}
 	dt := (at - m.updatedAt).Seconds()
 	m.updatedAt = at
-	weight := 1.0 // of the busy time in this step
-	if since := at - m.decayedAt; since >= decayStep {
-		memory := muDecay
-		if m.active() == 0 {
-			memory = idleMuDecay
-		}
-		weight = m.decay(since.Seconds() / max(memory.Seconds(), 4*m.meanCost))
-		m.decayedAt = at
+	memory := max(muDecay.Seconds(), 4*m.meanCost)
+	if m.active() == 0 {
+		memory = idleMuDecay.Seconds()
 	}
-	m.loadIntegral += float64(m.inFlight-m.waiting) * dt
-	m.decayedBusySeconds += weight * min(float64(m.active()), m.slots) * dt
-	m.adjustLimit(dt)
-}
-
-// decay ages Mu's inputs by the given number of time constants. It returns the mean remaining
-// weight of work that was spread evenly over that period.
-func (m *Meter) decay(times float64) float64 {
-	lost := -math.Expm1(-times)
-	keep := 1 - lost
-	if m.decayedBusySeconds > 0 {
-		// After a long idle period, both would be too small for a meaningful ratio.
-		keep = max(keep, min(1, minBusySeconds/m.decayedBusySeconds))
-	}
+	lost := -math.Expm1(-dt / memory)
+	keep := max(1-lost, min(1, 1e-9/m.decayedBusySeconds)) // an idle origin keeps a meaningful ratio
 	m.decayedCompletions *= keep
-	m.decayedBusySeconds *= keep
-	return lost / times
+	m.decayedBusySeconds = keep*m.decayedBusySeconds + lost*memory*min(float64(m.active()), m.slots)
+	m.loadIntegral += float64(m.inFlight-m.waiting) * dt
+	m.adjustLimit(dt)
 }
 
 // errorWindow is how long a failed request counts as in flight in [Meter.Load].

@@ -16,7 +16,7 @@ type Metered struct {
 	job          Job
 	startedAt    time.Duration
 	concurrency  int         // active requests at its start, including itself
-	endedAtStart uint64      // turnover.ended at its start
+	endedAtStart uint64      // Meter.ended at its start
 	counted      *classState // counts it as in flight; nil for a stream
 	waiter       *waiter     // nil if it was not queued
 	waiting      bool
@@ -37,31 +37,24 @@ func (r *Metered) OnAdmit(wake func()) {
 	}
 }
 
-// SkipQueue admits a Queued request regardless of the limit. If many do, the limit is lifted.
+// SkipQueue admits a Queued request regardless of the limit.
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
 	if r.waiter.elem != nil {
 		r.meter.admitWaiter(r.waiter)
-		r.meter.limiter.skipped++
 	}
 }
 
 // MarkStream says that the request has turned out to be a stream, so its duration is not measured.
-// If it has counted as work for long, the capacity measured beside it is too high and is discarded.
-func (r *Metered) MarkStream(now time.Time) {
-	m := r.meter
-	if m == nil || r.job.Stream {
+func (r *Metered) MarkStream(time.Time) {
+	if r.meter == nil || r.job.Stream {
 		return
 	}
-	r.job.Stream = true
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
 	r.counted.inFlight--
-	r.counted = nil
-	if m.advance(now); m.options.Learn && m.updatedAt-r.startedAt > time.Second && !r.waiting {
-		m.fit, m.slots = capacityFit{}, min(m.slots, m.options.Slots)
-	}
+	r.job.Stream, r.counted = true, nil
 }
 
 // Rest marks the request as waiting for the client or for an event. Until Work or End, it counts as

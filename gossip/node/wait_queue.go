@@ -20,7 +20,7 @@ type waiter struct {
 	elem         *list.Element // nil once it has left the queue
 	since        time.Duration // when it entered the queue, or was admitted
 	concurrency  int           // active requests when it was admitted
-	endedAtStart uint64        // turnover.ended when it was admitted
+	endedAtStart uint64        // Meter.ended when it was admitted
 	wake         func()
 }
 
@@ -49,15 +49,12 @@ func (q *waitQueue) recordEnd(gaveUp bool, sinceStart, sinceAdmission time.Durat
 // next returns the oldest request. While clients are giving up, it passes over the requests that
 // would time out at the origin, which would otherwise work only for clients that leave. A request
 // that outlasts the timeout gets its place back. The queue must not be empty.
-func (q *waitQueue) next(now time.Duration, concurrency float64) *waiter {
+func (q *waitQueue) next(now time.Duration) *waiter {
 	const minShare = 0.05
 	from, to := max(q.timeout-2*q.atOrigin, q.timeout/2), q.timeout*6/5
-	if float64(q.Len())*float64(q.atOrigin) < float64(from)*concurrency {
-		from = to // in order, all of them are served in time; passing over would cause the timeouts
-	}
 	for e := q.Front(); ; e = e.Next() {
 		w := e.Value.(*waiter)
-		if q.gaveUp < minShare || now-w.since <= from || now-w.since > to || e.Next() == nil {
+		if q.gaveUp < minShare || now-w.since < from || now-w.since > to || e.Next() == nil {
 			return w
 		}
 	}

@@ -24,9 +24,8 @@ const (
 
 // RouteLatency estimates the latency of a route's GETs. Concurrent samples may be lost, harmlessly.
 type RouteLatency struct {
-	Median      atomic.Int64 // ns, at least MinLatency; 0: no sample yet
-	P90         atomic.Int64 // ns, at most OverdueFactor times Median
-	lastOverdue atomic.Int64 // the last sample in ns if it was overdue; otherwise 0
+	Median atomic.Int64 // ns, at least MinLatency; 0: no sample yet
+	P90    atomic.Int64 // ns, at most OverdueFactor times Median
 }
 
 // Record adds a sample and reports whether it was in time. Each sample moves the estimate by a
@@ -43,14 +42,7 @@ func (p *RouteLatency) Record(took time.Duration) (inTime bool) {
 		p.Median.Store(max(t, median-median/9))
 	}
 	p.updateP90(t, median)
-	inTime = t < OverdueFactor*median
-	switch {
-	case !inTime:
-		p.lastOverdue.Store(t)
-	case p.lastOverdue.Load() != 0:
-		p.lastOverdue.Store(0)
-	}
-	return inTime
+	return t < OverdueFactor*median
 }
 
 // updateP90 moves up nine times as far as down. If latencies vary widely, healthy members often
@@ -85,12 +77,6 @@ func (p *RouteLatency) IsOutlier(member *node.Live, farm []*node.Member, now tim
 			lagging++
 		}
 	}
-	switch responds := member.InTimeSince(since); {
-	case lagging > healthy:
-		return false
-	case healthy == 0: // no other member had requests, so compare with the previous response
-		return !responds && int64(waited) >= OverdueFactor*p.lastOverdue.Load()
-	default:
-		return !responds || member.Latency() > OverdueFactor*slowest
-	}
+	return lagging <= healthy &&
+		(!member.InTimeSince(since) || healthy > 0 && member.Latency() > OverdueFactor*slowest)
 }
