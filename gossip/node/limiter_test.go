@@ -163,6 +163,26 @@ func TestRequestsThatNeedNoWorkerAreNotQueued(t *testing.T) {
 	}
 }
 
+func TestCollapseWithMoreArrivalsSetsALimitAtOnce(t *testing.T) {
+	m := limitedMeter()
+	m.limiter = limiter{slots: 2, throughput: 20, abandoned: 1, timeout: 60}
+	admit(m, at(0), 1, 40)
+	if _, queued := admit(m, at(1), 1, 10); queued == 0 {
+		t.Error("no request was queued")
+	}
+}
+
+func TestCrowdOfLongPollsSetsNoLimit(t *testing.T) {
+	m := limitedMeter()
+	m.limiter = limiter{slots: 2, throughput: 20, baselineSamples: 100}
+	m.firstRequestAt, m.idleCrowd = -time.Minute, 100
+	for step := range 20 {
+		if _, queued := admit(m, at(float64(step)/10), 1, 8); queued > 0 {
+			t.Fatal("requests were queued")
+		}
+	}
+}
+
 func TestOverloadIsDetected(t *testing.T) {
 	for _, tc := range []struct {
 		name              string
