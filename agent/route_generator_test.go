@@ -73,7 +73,7 @@ var routeSettings = []routeSetting{
 	{key: "forward_auth", percent: 8, values: []string{
 		`{ url = "http://auth/{n}" }`,
 		`{ url = "http://auth/{n}", copy_headers = ["Remote-User"], login = "/login?rd={uri}" }`,
-		`{ url = "{auth}/{n}?a", timeout = "1m", chain = ["byRandom"], request_headers = { X-A = "{uri}", "+X-B" = "b" } }`,
+		`{ url = "{auth}/{n}?a", timeout = "1m", allow_ambiguous_paths = true, chain = ["byRandom"], request_headers = { X-A = "{uri}", "+X-B" = "b" } }`,
 	}, admit: func(c *testClient, except int) {
 		c.header.Set("Session", fmt.Sprint("except/", except))
 	}},

@@ -27,6 +27,9 @@ type ForwardAuth struct {
 	// Login is a URL with placeholders, to which a 401 redirects browsers. "" passes the 401 on.
 	Login   string
 	Timeout time.Duration // for the whole request to the service; 0: 10 s
+	// AllowAmbiguousPaths admits paths that the service and a member may read differently, such as
+	// those with %2F. That is safe if the service's decision does not depend on the path.
+	AllowAmbiguousPaths bool
 }
 
 // Check validates the settings other than Farm and Chain. It names the invalid one as the
@@ -40,6 +43,7 @@ func (a *ForwardAuth) settings() forwardauth.Settings {
 	s := forwardauth.Settings{
 		Farm: newServiceFarm(a.Farm, a.Chain), Host: a.Host, Target: a.Target,
 		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
+		AmbiguousPaths: a.AllowAmbiguousPaths,
 	}
 	for _, f := range a.RequestFields {
 		s.RequestHeaders = append(s.RequestHeaders, header.Field(f))

@@ -183,6 +183,27 @@ func TestForwardAuthRejectsAmbiguousPaths(t *testing.T) {
 				t.Errorf("%s: got %d, and %d from Explain", path, r.StatusCode, e.Status)
 			}
 		}
+		a := l.forwardAuth()
+		a.AllowAmbiguousPaths = true
+		h.SetSite(l.siteWithAuth(a))
+		for path := range strings.FieldsSeq(`/admin/a%2Fb /admin//b /admin/%7Eb /admin/b;c`) {
+			if user, other := l.get(path, annsSession), l.get(path); user.StatusCode != 200 || other.StatusCode != 401 {
+				t.Errorf("%s, if allowed: got %d with a session and %d without", path, user.StatusCode, other.StatusCode)
+			}
+		}
+	})
+}
+
+func TestForwardAuthDoesNotRedirectTheLoginPageToItself(t *testing.T) {
+	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Handler) {
+		for _, login := range []string{"/admin/start?rd={uri}", "{scheme}://{hostport}/admin/start"} {
+			a := l.forwardAuth()
+			a.Login = login
+			h.SetSite(l.siteWithAuth(a))
+			if r := l.get("/admin/start?rd=/"); r.StatusCode != 401 || !strings.Contains(r.body, "inherit = false") {
+				t.Errorf("%s: got %d %q", login, r.StatusCode, r.body)
+			}
+		}
 	})
 }
 

@@ -31,6 +31,7 @@ func (p *parser) readForwardAuth(route *section) *proxy.ForwardAuth {
 		Chain: p.readChain(s), RequestFields: p.readHeaderEdits(s, "request_headers"),
 		Timeout: s.Duration("timeout", 10*time.Second, 100*time.Millisecond, time.Hour),
 	}
+	a.AllowAmbiguousPaths = s.Bool("allow_ambiguous_paths")
 	a.Login, _ = s.String("login", `"/oauth2/start?rd={uri}"`)
 	for _, it := range s.SplitStrings("copy_headers", `"Remote-User"`) {
 		a.CopyHeaders = append(a.CopyHeaders, it.Text)

@@ -54,8 +54,9 @@ func (g *Guard) ReservedHeaders() []string {
 }
 
 func (g *Guard) Admit(r *filter.Request) error {
-	if part := findAmbiguousPart(r.Path.Raw); part != "" {
-		return failure.NewAmbiguousPath(strings.Clone(part), "the authentication service may read it differently")
+	if part := findAmbiguousPart(r.Path.Raw); part != "" && !g.settings.AmbiguousPaths {
+		return failure.NewAmbiguousPath(strings.Clone(part), "the authentication service may read it "+
+			"differently; see forward_auth.allow_ambiguous_paths")
 	}
 	if r.IsExplain {
 		return nil
@@ -93,10 +94,19 @@ func (g *Guard) findEarlierReply(r *filter.Request) *filter.Reply {
 	return nil
 }
 
+// protectedLoginPage replaces a redirect that would never end.
+const protectedLoginPage = "The login page requires a login itself. " +
+	"Give its path a route with inherit = false.\n"
+
 // reject answers with the service's response or with the login redirect.
 func (g *Guard) reject(r *filter.Request, reply *filter.Reply) error {
 	status, reason := reply.Status, failure.ForwardAuthRejected
 	toLogin := status == http.StatusUnauthorized && g.login != nil && isNavigation(r.Head)
+	if toLogin && g.login.isRequestedBy(r) {
+		r.AnswerBody = []byte(protectedLoginPage)
+		r.AddAnswerHeader("Content-Type", "text/plain; charset=utf-8")
+		return failure.New(reason, failure.RouteStatus(status))
+	}
 	for _, f := range reply.Header {
 		if f.ID == h1.SetCookie || !toLogin && f.ID != h1.Date && f.ID != h1.Via && f.ID != h1.Trailer {
 			r.AnswerHeaders = append(r.AnswerHeaders, f)

@@ -25,6 +25,7 @@ type Settings struct {
 	RequestHeaders []header.Field
 	Login          string
 	Timeout        time.Duration
+	AmbiguousPaths bool
 }
 
 // Compile returns the filter for s. With an error, it also returns the name of the invalid setting.
@@ -50,7 +51,7 @@ func Compile(s Settings) (g *Guard, setting string, err error) {
 			g.host, _ = template.Parse(f.Value) // header.Compile has validated it
 		}
 	}
-	g.identity = fmt.Sprintf("%q %q %q %#v", s.Farm.FarmName(), s.Host, s.Target, s.RequestHeaders)
+	g.identity = fmt.Sprintf("%q %q %q %#v %t", s.Farm.FarmName(), s.Host, s.Target, s.RequestHeaders, s.AmbiguousPaths)
 	if g.login, err = parseLoginURL(s.Login); err != nil {
 		return g, "login", err
 	}
@@ -113,4 +114,10 @@ func parseLoginURL(text string) (*loginURL, error) {
 func (u *loginURL) expand(r *filter.Request) string {
 	b := u.base.Append(nil, r, template.Options{Escaping: template.InPath + template.InOrigin})
 	return string(u.query.Append(b, r, template.Options{Escaping: template.InQuery}))
+}
+
+// isRequestedBy reports whether r is a request for the login page.
+func (u *loginURL) isRequestedBy(r *filter.Request) bool {
+	page, _, _ := strings.Cut(u.expand(r), "?")
+	return page == r.Path.Raw || page == r.Scheme+"://"+r.Authority+r.Path.Raw
 }
