@@ -147,13 +147,15 @@ func TestWorkloadsWithMixedRequests(t *testing.T) {
 }
 
 func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
-	names := "cold-deploy new-assets" +
-		inLongSuite("cold-deploy/agentless new-assets/agentless long-pause/agentless")
-	forWorkloads(t, names, checkNoWorse)
-	// A known loss, which must not grow.
-	forWorkloads(t, inLongSuite("long-pause"), func(t *testing.T, w workload, got workloadResult) {
-		w.leastConn = true
-		checkMean(t, got, w, 1.5)
+	forWorkloads(t, "new-assets"+inLongSuite("new-assets/agentless long-pause/agentless"), checkNoWorse)
+	// A few cold or paused requests decide these means, which vary by a fifth from seed to seed.
+	names := inLongSuite("cold-deploy cold-deploy/agentless long-pause")
+	forWorkloads(t, names, func(t *testing.T, w workload, _ workloadResult) {
+		const seeds, maxRatio = 16, 1.25
+		c := w.compareWithLeastConn(t, w.playSeeds(t, *workloadSeed, seeds), *workloadSeed, seeds)
+		if t.Log(c); c.got.mean > maxRatio*c.averageBaselines().mean || c.got.failed > 0 {
+			t.Errorf("want no failures, and at most %v times the mean of least connections", maxRatio)
+		}
 	})
 }
 
