@@ -84,7 +84,7 @@ type Site struct {
 	Responses *ResponseRules // for all routes; may be nil
 	// ForwardStatus is, by farm, the status for pages from its fallback URLs (see node.Forwards).
 	ForwardStatus map[string]int
-	// Fallbacks lists, by farm, the farms to which it or its members forward. Only Bypasses uses it.
+	// Fallbacks maps a farm to the farms that it or its members forward to. Only Bypasses uses it.
 	Fallbacks map[string][]string
 
 	BufferDir   string // for the files of [Rules.Buffer]; "": the temporary directory

@@ -19,7 +19,7 @@ type Subrequest struct {
 
 	Host, Target string
 	// Header holds header lines, each ending in CRLF. They are filtered like those of an untrusted
-	// client, and the forwarding headers are built anew from the client's address and scheme.
+	// client, and the forwarding headers are rebuilt from the client's address and scheme.
 	Header []byte
 	// ForwardedHost is the value of X-Forwarded-Host.
 	ForwardedHost string

@@ -111,7 +111,7 @@ func (n nginxConverter) authServiceEntries(server scope, d *directive) (entries 
 }
 
 // isCertainLocation reports whether nginx surely chooses the location that nginxLocationFor has
-// found. A mistake could make the application, which responds with 200, the service.
+// found. With the wrong location, the application would be asked, and its 200 would admit everyone.
 func isCertainLocation(location *directive) bool {
 	kind, path := parseLocation(location)
 	if kind == "=" {
