@@ -463,6 +463,27 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 	})
 }
 
+// A signature expires if packet loss or a paused member delays the hop for ten beats.
+func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addNode("paused", "10.0.0.2:80", "web")
+		l.addNode("ok", "10.0.0.3:80", "web")
+		l.serve("10.0.0.2:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(time.Second) // longer than three connect timeouts
+			w.Header().Set("Backhand-Refused", "hop")
+			w.WriteHeader(421)
+		}))
+		l.serve("10.0.0.3:80", named("ok"))
+		site := l.toWeb("order paused ok")
+		site.Connect = 100 * time.Millisecond
+		l.agent("front", frontAddr, site)
+		if r := l.get("/"); r.StatusCode != 200 {
+			t.Errorf("got %d %q, want the other member's response", r.StatusCode, r.body)
+		}
+	})
+}
+
 // fuzzed makes exchanges of an agent with keys, which has asked www1.
 type fuzzed struct {
 	key   *keyed

@@ -241,12 +241,12 @@ func (x *exchange) recordUnreached(reason failure.Reason) {
 	switch reason {
 	case failure.ConnectFailed, failure.ConnectTimeout:
 		x.unreached.failedDials++
+		x.unreached.elapsed += x.now.Sub(x.at.start)
 	case failure.MembersDistrustUs:
 		x.unreached.rejectedHops++
-	default:
-		return
+		// A hop that was delayed until its signature expired must leave time for another member.
+		x.unreached.elapsed += min(x.now.Sub(x.at.start), x.site.Connect)
 	}
-	x.unreached.elapsed += x.now.Sub(x.at.start)
 }
 
 // triesExhausted reports whether the request has used up its tries, or as many connect timeouts.
