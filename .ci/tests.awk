@@ -29,11 +29,29 @@ function elapsed(   at) {
 	return at ? substr($0, at + 10) + 0 : 0
 }
 
-# show prints and discards a test's buffered output.
-function show(package, test) {
-	printf "%s", buffered[package, test]
-	delete buffered[package, test]
+# keep buffers a line of a test's output. Appending to one string would take quadratic time, and a
+# crash can print millions of lines.
+function keep(package, test, output,   n) {
+	if (!((package, test) in count)) order[package, ++tests[package]] = test
+	n = ++count[package, test]
+	if (n <= max_lines) line[package, test, n] = output
+	if (!(package in crashed) && output ~ /^(panic:|fatal error:|SIG[A-Z]+:|ThreadSanitizer:)/)
+		crashed[package] = crash_lines
+	if ((package in crashed) && crashed[package]-- > 0)
+		failures = failures "failed: " (crashed[package] == crash_lines - 1 ? package " " test ": " : "") output
 }
+
+# flush discards a test's buffered output, after printing it if show is set.
+function flush(package, test, show,   i) {
+	for (i = 1; i <= count[package, test] && i <= max_lines; i++) {
+		if (show) printf "%s", line[package, test, i]
+		delete line[package, test, i]
+	}
+	if (show && count[package, test] > max_lines) print "(" count[package, test] - max_lines " more lines)"
+	delete count[package, test]
+}
+
+BEGIN { max_lines = 5000; crash_lines = 10 }
 
 function handle_event(action, package, test, output) {
 	if (action == "build-output" || package == "") {
@@ -42,26 +60,28 @@ function handle_event(action, package, test, output) {
 		if (output ~ /^-test.shuffle/) seed[package] = output
 		else if (output != "PASS\n") printf "%s", output
 	} else if (action == "output") {
-		if (output ~ /^=== /) return
-		if (!((package, test) in buffered)) order[package, ++tests[package]] = test
-		buffered[package, test] = buffered[package, test] output
+		if (output !~ /^=== /) keep(package, test, output)
 	} else if (action == "fail" && test == "") {
 		# Any remaining output belongs to tests that never finished.
 		for (i = 1; i <= tests[package]; i++)
-			if ((package, order[package, i]) in buffered) show(package, order[package, i])
+			flush(package, order[package, i], 1)
 		printf "%s", seed[package]
 	} else if (action == "fail") {
 		# Logs of child processes can bury the assertion, so repeat the first lines at the end.
-		n = split(buffered[package, test], first, "\n")
 		failures = failures "failed: " package " " test "\n"
-		for (i = 1; i < n && i <= 10; i++) failures = failures "failed: " substr(first[i], 1, 400) "\n"
-		show(package, test)
+		for (i = 1; i <= count[package, test] && i <= 10; i++) {
+			first = substr(line[package, test, i], 1, 400)
+			sub(/\n$/, "", first)
+			failures = failures "failed: " first "\n"
+		}
+		flush(package, test, 1)
 	} else if (action == "skip" && test != "") {
-		skipped[++skips] = package " " buffered[package, test]
-		delete buffered[package, test]
+		skipped[++skips] = package " "
+		for (i = 1; i <= count[package, test]; i++) skipped[skips] = skipped[skips] line[package, test, i]
+		flush(package, test, 0)
 	} else if (action == "pass" && test != "") {
 		if (test !~ /\//) slow[++passes] = sprintf("%8.2f s  %s %s", elapsed(), package, test)
-		delete buffered[package, test]
+		flush(package, test, 0)
 	}
 	fflush()
 }
