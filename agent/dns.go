@@ -83,6 +83,7 @@ func dnsFindings(cache *dnscache.Cache) []status.Finding {
 	}
 	problem := fmt.Sprintf("DNS lookups fail for %s%s, so the last known addresses stay in use: %s",
 		strings.Join(list, ", "), more, summarizeError(all[0].Err))
-	const remedy = "check the name servers in /etc/resolv.conf, or configure IP addresses instead of names"
+	const remedy = "check the name servers and search domains in /etc/resolv.conf, or configure " +
+		"full names with a final dot, or IP addresses"
 	return []status.Finding{component.NewFinding(findingLookup, problem, remedy, since)}
 }

@@ -50,12 +50,13 @@ const (
 
 // Cache maps host names to addresses. It is safe for concurrent use.
 type Cache struct {
-	resolver Resolver
-	log      *slog.Logger
-	ctx      context.Context // parent of all lookups
-	cancel   context.CancelFunc
-	lookups  sync.WaitGroup
-	changed  chan struct{}
+	resolver   Resolver
+	searchList func(ctx context.Context, name string) []string // the names to query, in order
+	log        *slog.Logger
+	ctx        context.Context // parent of all lookups
+	cancel     context.CancelFunc
+	lookups    sync.WaitGroup
+	changed    chan struct{}
 
 	mu            sync.Mutex
 	entries       map[string]*entry
@@ -74,7 +75,8 @@ type entry struct {
 	lastFollowed time.Time // see Follow
 	answer       Answer
 
-	addrs      []netip.Addr // from the last successful lookup
+	fullName   string       // the name of the search list that last had records
+	addrs      []netip.Addr // from the last successful lookup of each family
 	addrStates map[netip.Addr]addrState
 	rotation   int // round-robin counter
 
@@ -92,12 +94,13 @@ type addrState struct {
 	lastFailed time.Time // last failed dial
 }
 
-// New returns a Cache that uses r, or the system resolver if r is nil.
+// New returns a Cache that uses r, or the system's resolver and search domains if r is nil.
 func New(r Resolver, log *slog.Logger) *Cache {
-	if r == nil {
-		r = systemResolver{}
-	}
 	c := &Cache{resolver: r, log: log, entries: map[string]*entry{}, changed: make(chan struct{}, 1)}
+	c.searchList = func(_ context.Context, name string) []string { return []string{name} }
+	if r == nil {
+		c.resolver, c.searchList = systemResolver{}, systemSearchList
+	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -194,13 +197,14 @@ func (c *Cache) startLookup(n *entry, done func()) {
 		return
 	}
 	n.lookupDone, n.lookupStart = make(chan struct{}), time.Now()
+	last := lookupResult{name: n.fullName, addrs: n.addrs}
 	c.lookups.Go(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, lookupTimeout)
 		defer cancel()
-		addrs, services, err := c.lookUp(ctx, n.host)
+		result := c.lookUp(ctx, n.host, last)
 		c.mu.Lock()
 		if c.ctx.Err() == nil {
-			c.recordLookup(n, addrs, services, err, time.Now())
+			c.recordLookup(n, result, time.Now())
 		}
 		close(n.lookupDone)
 		n.lookupDone = nil
@@ -217,20 +221,18 @@ func (c *Cache) startLookup(n *entry, done func()) {
 }
 
 // recordLookup applies the result of a lookup to n.
-func (c *Cache) recordLookup(n *entry, addrs []netip.Addr, services []net.SRV, err error, now time.Time) {
-	if err == nil && len(addrs)+len(services) == 0 {
-		err = &net.DNSError{Err: "no address", Name: n.host, IsNotFound: true}
-	}
+func (c *Cache) recordLookup(n *entry, r lookupResult, now time.Time) {
+	err := r.err
 	n.lastLookup = now
 	if err == nil || n.err == nil || isNotFound(err) != isNotFound(n.err) {
 		n.resultSince = now
 	}
 	n.err = err
 	c.logFailureChange(n)
-	if err == nil {
-		n.lastSuccess = now
-		n.setAddrs(addrs, now)
-		c.setAnswer(n, services)
+	if r.hasRecords() {
+		n.lastSuccess, n.fullName = now, r.name
+		n.setAddrs(r.addrs, now)
+		c.setAnswer(n, r.services)
 		return
 	}
 	if !isNotFound(err) || now.Sub(n.resultSince) < notFoundGrace {
@@ -404,30 +406,4 @@ func (c *Cache) Failures() (out []Failure) {
 	}
 	slices.SortFunc(out, func(a, c Failure) int { return strings.Compare(a.Host, c.Host) })
 	return out
-}
-
-// systemResolver wraps net.DefaultResolver.
-type systemResolver struct{}
-
-// LookupNetIP confirms a not-found result with StrictErrors. One lookup makes queries for both
-// families in each search domain, and Go reports not found even if some got no response.
-func (systemResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	r := net.DefaultResolver
-	addrs, err := r.LookupNetIP(ctx, network, host)
-	if isNotFound(err) {
-		strict := &net.Resolver{PreferGo: r.PreferGo, Dial: r.Dial, StrictErrors: true}
-		return strict.LookupNetIP(ctx, network, host)
-	}
-	return addrs, err
-}
-
-// LookupSRV confirms a not-found result like LookupNetIP.
-func (systemResolver) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
-	r := net.DefaultResolver
-	cname, records, err := r.LookupSRV(ctx, service, proto, name)
-	if isNotFound(err) {
-		strict := &net.Resolver{PreferGo: r.PreferGo, Dial: r.Dial, StrictErrors: true}
-		return strict.LookupSRV(ctx, service, proto, name)
-	}
-	return cname, records, err
 }

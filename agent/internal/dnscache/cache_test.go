@@ -70,10 +70,12 @@ func (w *world) times() int {
 	return w.asked
 }
 
-func (w *world) LookupNetIP(ctx context.Context, _, host string) (out []netip.Addr, err error) {
+func (w *world) LookupNetIP(ctx context.Context, network, host string) (out []netip.Addr, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.asked++
+	if network == "ip4" {
+		w.asked++
+	}
 	if slow := w.slow; slow > 0 {
 		w.mu.Unlock()
 		select {
@@ -322,10 +324,10 @@ func TestUnresponsiveAddressesDoNotBlockDial(t *testing.T) {
 
 func TestBothFamiliesAreTriedSoon(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.change(func() { w.silent = []string{"[fd00::1]", "[fd00::2]", "[fd00::3]", "[fd00::4]"} })
-		w.want("10.0.0.1", fallbackDelay)
-		w.want("10.0.0.1", fallbackDelay)
-	}, "fd00::1", "fd00::2", "fd00::3", "fd00::4", "10.0.0.1")
+		w.change(func() { w.silent = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"} })
+		w.want("fd00::1", fallbackDelay)
+		w.want("fd00::1", fallbackDelay)
+	}, "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "fd00::1")
 }
 
 func TestErrorsOfConnections(t *testing.T) {

@@ -1,12 +1,9 @@
 package dnscache
 
 import (
-	"cmp"
-	"context"
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -56,31 +53,6 @@ func (c *Cache) Changed() <-chan struct{} { return c.changed }
 
 func (n *entry) isFollowed(now time.Time) bool {
 	return now.Sub(n.lastFollowed) < pinnedRefreshInterval
-}
-
-// lookUp queries the records of an entry.
-func (c *Cache) lookUp(ctx context.Context, host string) ([]netip.Addr, []net.SRV, error) {
-	name, isSRV := strings.CutPrefix(host, srvPrefix)
-	if !isSRV {
-		addrs, err := c.resolver.LookupNetIP(ctx, "ip", host)
-		return addrs, nil, err
-	}
-	_, records, err := c.resolver.LookupSRV(ctx, "", "", name)
-	var services []net.SRV
-	for _, r := range records {
-		if r.Port != 0 && r.Target != "." { // "." means that the service is not offered
-			services = append(services, *r)
-		}
-	}
-	if len(services) == 0 {
-		return nil, nil, err
-	}
-	slices.SortFunc(services, func(a, b net.SRV) int {
-		return cmp.Or(cmp.Compare(a.Priority, b.Priority), strings.Compare(a.Target, b.Target),
-			cmp.Compare(a.Port, b.Port), cmp.Compare(a.Weight, b.Weight))
-	})
-	// With records, an error only means that malformed ones were left out.
-	return nil, services[:min(len(services), maxAddrsPerName)], nil
 }
 
 // setAnswer publishes n's addresses and the given SRV records if they have changed.

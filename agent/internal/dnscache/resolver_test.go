@@ -49,3 +49,17 @@ func TestSystemResolverDistinguishesFailureFromNotFound(t *testing.T) {
 		t.Error("a name is said not to exist for which there was no answer")
 	}
 }
+
+func TestHostsFileNeedsNoNameServer(t *testing.T) {
+	agenttest.StartNameServer(t).Fail(dnsmessage.TypeA, dnsmessage.TypeAAAA)
+	if _, err := net.DefaultResolver.LookupHost(t.Context(), "localhost"); err != nil {
+		t.Skip("/etc/hosts lacks localhost")
+	}
+	cache := dnscache.New(nil, slog.New(slog.DiscardHandler))
+	defer cache.Close()
+	errDialed := errors.New("dialed")
+	_, err := cache.Dial(t.Context(), "localhost:80", func(context.Context, string) (net.Conn, error) { return nil, errDialed })
+	if !errors.Is(err, errDialed) || len(cache.Failures()) > 0 {
+		t.Errorf("got %v and the failures %v", err, cache.Failures())
+	}
+}
