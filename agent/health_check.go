@@ -158,9 +158,17 @@ func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]
 	cs.requestSnapshot()
 }
 
+// isChecked reports whether m needs health checks. SRV records with backups get TCP checks by
+// default, because nothing else would bring the backups into use.
+func (m *monitoredMember) isChecked() bool { return m.key.check.On() || m.replicas.HasBackups() }
+
 // syncChecks starts and stops checks so that m has one per replica, or one for the whole member.
 func (cs *healthChecker) syncChecks(m *monitoredMember) {
-	if !m.key.check.On() {
+	if !m.isChecked() {
+		for addr := range m.checks {
+			cs.stopCheck(m, addr)
+		}
+		m.replicas.ForgetResults()
 		return
 	}
 	wanted := map[string]bool{}
@@ -169,7 +177,7 @@ func (cs *healthChecker) syncChecks(m *monitoredMember) {
 	}
 	if len(wanted) == 0 && !replica.IsSRV(m.url) {
 		wanted[""] = true
-	} else {
+	} else if m.key.check.On() {
 		cs.store.Check(m.key.farm, m.key.name, nil, time.Now()) // replicas have their own results
 	}
 	for addr := range m.checks {
@@ -183,7 +191,7 @@ func (cs *healthChecker) syncChecks(m *monitoredMember) {
 	}
 	for addr := range wanted {
 		if m.checks[addr] == nil {
-			cs.startCheck(m, addr, !isFirst)
+			cs.startCheck(m, addr, !isFirst || !m.key.check.On())
 		}
 	}
 }

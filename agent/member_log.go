@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/replica"
 	"backhand/gossip/node"
 )
 
@@ -44,6 +45,9 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	level := slog.LevelInfo // unless a change was unintended
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
+			if replica.IsMissing(m) {
+				continue // with rotating DNS answers, this changes at every lookup
+			}
 			reason := unavailableReason(f, m, now)
 			before, seen := c.members[m.Key]
 			next := availability{reason: reason, since: before.since, lastSeen: now}

@@ -47,7 +47,7 @@ func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical 
 		if m := cs.members[physicalID{p.Farm, p.Name}]; m != nil && *m.url == *p.URL {
 			set = &m.replicas
 		} else if replica.IsSRV(p.URL) && cs.group != nil {
-			set.SetServices(cs.dnsCache.Follow(p.URL.Hostname(), true).Services)
+			set.SetServices(cs.dnsCache.Follow(p.URL.Hostname(), true).Services, time.Now())
 		}
 		out = set.Expand(out, p)
 	}
@@ -125,12 +125,16 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 	}
 	isSRV := replica.IsSRV(m.url)
 	answer := cs.dnsCache.Follow(m.url.Hostname(), isSRV)
-	if answer.Version != 0 && answer.Version != m.version {
-		if m.version = answer.Version; isSRV {
-			m.replicas.SetServices(answer.Services)
+	now := time.Now()
+	changed := m.replicas.Expire(now, func(addr string) bool { return cs.isUnreachable(m, addr) })
+	if answer.Version != 0 && (changed || answer.Version != m.version) {
+		if m.version, changed = answer.Version, true; isSRV {
+			m.replicas.SetServices(answer.Services, now)
 		} else {
-			m.replicas.SetAddrs(answer.Addrs, m.url.Port())
+			m.replicas.SetAddrs(answer.Addrs, m.url.Port(), now)
 		}
+	}
+	if changed {
 		cs.syncChecks(m)
 		cs.requestSnapshot()
 	}
@@ -145,11 +149,20 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 	return answer.Pending || m.probing
 }
 
-// allReplicasFail reports whether each replica of m is down or was recently unreachable.
+// isUnreachable reports whether a request has recently failed to connect to a replica of m.
+func (cs *healthChecker) isUnreachable(m *monitoredMember, addr string) bool {
+	f := cs.snapshot().Farm(m.key.farm)
+	return f != nil && slices.ContainsFunc(f.Members, func(o *node.Member) bool {
+		return o.Name == m.key.name && o.Replica().Addr == addr && o.Live.Unreachable(time.Now())
+	})
+}
+
+// allReplicasFail reports whether each listed replica of m is down or was recently unreachable.
 func (cs *healthChecker) allReplicasFail(m *monitoredMember) bool {
 	f, now := cs.snapshot().Farm(m.key.farm), time.Now()
 	return f != nil && !slices.ContainsFunc(f.Members, func(o *node.Member) bool {
-		return o.Physical != nil && o.Name == m.key.name && !o.Physical.Standing.Down && !o.Live.Unreachable(now)
+		return o.Physical != nil && o.Name == m.key.name && !o.Physical.Standing.Down &&
+			!o.Live.Unreachable(now) && !replica.IsMissing(o)
 	})
 }
 
@@ -217,7 +230,7 @@ func (cs *healthChecker) HandOver(e *upgrade.Handover) (resume func()) {
 	var all []savedReplicas
 	for id, m := range cs.members {
 		if len(m.replicas.Replicas) > 0 {
-			all = append(all, savedReplicas{id.farm, id.name, m.key.url, m.replicas})
+			all = append(all, savedReplicas{id.farm, id.name, m.key.url, m.replicas.Clone()})
 		}
 	}
 	e.Put("replicas", all)
@@ -230,7 +243,7 @@ func (cs *healthChecker) TakeOver(e *upgrade.Handover) { e.Get("replicas", &cs.i
 func (cs *healthChecker) restoreReplicas() {
 	for _, saved := range cs.inherited {
 		if m := cs.members[physicalID{saved.Farm, saved.Name}]; m != nil && m.key.url == saved.URL {
-			if m.replicas = saved.Set; !m.key.check.On() {
+			if m.replicas = saved.Set; !m.isChecked() {
 				m.replicas.ForgetResults()
 			}
 		}

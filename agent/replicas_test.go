@@ -30,6 +30,7 @@ import (
 	"backhand/agent/internal/dnscache"
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -241,18 +242,22 @@ chain = ["bySession", "byRandom", "addSession"]
 
 func followFarm(t *testing.T, cfg *config.Config, inherited ...savedReplicas) *followedFarm {
 	f := &followedFarm{cfg: cfg, chain: cfg.Route[0].Chain, err: &net.DNSError{IsTimeout: true}}
-	cache := dnscache.New(f, slog.New(slog.DiscardHandler))
+	f.start(t, f, inherited...)
+	return f
+}
+
+func (f *followedFarm) start(t *testing.T, r dnscache.Resolver, inherited ...savedReplicas) {
+	cache := dnscache.New(r, slog.New(slog.DiscardHandler))
 	f.checker = &healthChecker{dnsCache: cache, requestSnapshot: func() {}, waitForSnapshot: func() {}, inherited: inherited}
 	f.checker.snapshot = f.last.Load
 	f.farm()
 	list := component.NewList(dnsRefresher{cache: cache}, f.checker)
-	commit, err := list.Prepare(nil, cfg)
+	commit, err := list.Prepare(nil, f.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	commit()
 	t.Cleanup(list.Stop)
-	return f
 }
 
 func (f *followedFarm) farm() *node.Farm {
@@ -312,6 +317,86 @@ func TestSessionsWhileANameGrowsAndShrinks(t *testing.T) {
 		f.respond(nil, 4)
 		expect(onThird, "app")
 	})
+}
+
+func TestMissingReplicasExpire(t *testing.T) {
+	t.Parallel()
+	cfg := loadFollowedFarm(t, "http://app.test")
+	synctest.Test(t, func(t *testing.T) {
+		f := followFarm(t, cfg)
+		expectDraining := func(want int) {
+			t.Helper()
+			if farm := f.farm(); len(farm.Draining) != want || len(farm.Candidates) != 9 {
+				t.Fatalf("%d candidates and %d draining members, want 9 and %d", len(farm.Candidates), len(farm.Draining), want)
+			}
+		}
+		f.respond(nil, 1, 2, 3, 4, 5, 6, 7, 8)
+		f.respond(nil, 5, 6, 7, 8, 9, 10, 11, 12)
+		expectDraining(4)
+		f.farm().Draining[0].Live.ConnectFailed(time.Now().Add(time.Second))
+		time.Sleep(3 * time.Second)
+		expectDraining(3)
+
+		saved := savedReplicas{Farm: "web", Name: "app", URL: cfg.Farm[0].Member[0].URL.String()}
+		f.checker.mu.Lock()
+		text, err := json.Marshal(f.checker.members[physicalID{"web", "app"}].replicas)
+		f.checker.mu.Unlock()
+		if err != nil || json.Unmarshal(text, &saved.Set) != nil {
+			t.Fatalf("cannot hand over %s: %v", text, err)
+		}
+		f = followFarm(t, cfg, saved)
+		expectDraining(3)
+		time.Sleep(5 * time.Minute)
+		expectDraining(0)
+	})
+}
+
+// srvResolver returns SRV records that a test can change, and resolves their targets to loopback.
+type srvResolver struct{ atomic.Pointer[[]*net.SRV] }
+
+func (r *srvResolver) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+	return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
+}
+
+func (r *srvResolver) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	return "", *r.Load(), nil
+}
+
+func TestSRVBackupWithoutCheck(t *testing.T) {
+	t.Parallel()
+	_, port := serveReplicas(t, 1, false, func(string, http.ResponseWriter, *http.Request) {})
+	primary := &net.SRV{Target: "127.0.0.2", Port: netip.MustParseAddrPort("127.0.0.1:" + port).Port()}
+	resolver := new(srvResolver)
+	resolver.Store(&[]*net.SRV{primary, {Target: "backup.test.", Port: primary.Port, Priority: 1}})
+	f := &followedFarm{cfg: loadFollowedFarm(t, "http://_http._tcp.app.test")}
+	f.start(t, resolver)
+	await := func(want string) {
+		t.Helper()
+		lab.Eventually(t, time.Minute, func() error {
+			var got []string
+			for _, m := range f.farm().Candidates {
+				got = append(got, strings.TrimSuffix(m.Key, ":"+port))
+			}
+			if text := strings.Join(got, " "); text != want+" web/other" {
+				return fmt.Errorf("the candidates are %q, want %q", text, want)
+			}
+			return nil
+		})
+	}
+	await("web/app@backup.test.")
+
+	// Without a backup, the checks stop and their results no longer count.
+	f.checker.mu.Lock()
+	m := f.checker.members[physicalID{"web", "app"}]
+	resolver.Store(&[]*net.SRV{primary})
+	m.replicas.ForgetResults()
+	m.replicas.SetServices([]net.SRV{*primary}, time.Now())
+	m.replicas.Report("127.0.0.2:"+port, "refused", time.Now())
+	if f.checker.syncChecks(m); len(m.checks) > 0 {
+		t.Errorf("%d checks still run", len(m.checks))
+	}
+	f.checker.mu.Unlock()
+	await("web/app@127.0.0.2")
 }
 
 func TestRotatingAddressesReuseNumbers(t *testing.T) {

@@ -140,7 +140,7 @@ func combineStandings(p *node.Physical, members []*node.Member) node.Standing {
 	if s.Down || len(members) == 0 || members[0].Replica().Addr == "" && !replica.IsSRV(p.URL) {
 		return s
 	}
-	if slices.ContainsFunc(members, func(m *node.Member) bool { return !m.Physical.Standing.Down }) {
+	if slices.ContainsFunc(members, func(m *node.Member) bool { return !m.Physical.Standing.Down && !replica.IsMissing(m) }) {
 		return s
 	}
 	if s.Down = true; !s.Off && !s.Drain {

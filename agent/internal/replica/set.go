@@ -19,7 +19,7 @@ import (
 // Set holds the replicas of one physical. The zero value has none. It is not safe for concurrent
 // use. It is passed as JSON to the new process in an upgrade, so its field names must not change.
 type Set struct {
-	Replicas []Replica // sorted by priority and address
+	Replicas []Replica // sorted by priority and address; the missing ones follow
 	// Family selects the addresses of a name for which NeedsFamily is true. While it is Undecided,
 	// such records are ignored.
 	Family Family
@@ -36,7 +36,11 @@ type Replica struct {
 	Result
 	// Waiting means that it joined healthy replicas, and gets no requests before its first check.
 	Waiting bool
+	// GraceEnd is set while DNS does not list the replica. Until then it keeps its sticky sessions.
+	GraceEnd time.Time `json:",omitzero"`
 }
+
+func (r *Replica) isMissing() bool { return !r.GraceEnd.IsZero() }
 
 // Result is the outcome of health checks.
 type Result struct {
@@ -55,7 +59,7 @@ func (s *Set) Clone() Set {
 }
 
 // SetAddrs applies the sorted A and AAAA records of the name.
-func (s *Set) SetAddrs(addrs []netip.Addr, port string) {
+func (s *Set) SetAddrs(addrs []netip.Addr, port string, now time.Time) {
 	if NeedsFamily(addrs) {
 		if s.Family == Undecided {
 			return
@@ -66,9 +70,11 @@ func (s *Set) SetAddrs(addrs []netip.Addr, port string) {
 	for i, a := range addrs {
 		next[i].Addr = net.JoinHostPort(a.String(), port)
 	}
-	if len(addrs) > 1 && !isDualStack(addrs) {
-		s.replace(next)
-		return
+	if !isDualStack(addrs) {
+		if next = s.appendMissing(next, now); len(next) > 1 {
+			s.replace(next)
+			return
+		}
 	}
 	s.Sole = nil
 	for _, r := range next {
@@ -81,7 +87,7 @@ func (s *Set) SetAddrs(addrs []netip.Addr, port string) {
 }
 
 // SetServices applies the sorted SRV records of the name. Even a single record is a replica.
-func (s *Set) SetServices(records []net.SRV) {
+func (s *Set) SetServices(records []net.SRV, now time.Time) {
 	var next []Replica
 	for _, r := range records {
 		addr := net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port)))
@@ -89,7 +95,12 @@ func (s *Set) SetServices(records []net.SRV) {
 			next = append(next, Replica{Replica: node.Replica{Addr: addr}, Priority: r.Priority, Weight: r.Weight})
 		}
 	}
-	s.replace(next)
+	s.replace(s.appendMissing(next, now))
+}
+
+// HasBackups reports whether the SRV records have more than one priority.
+func (s *Set) HasBackups() bool {
+	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Priority != s.Replicas[0].Priority })
 }
 
 // replace makes next current. Addresses that remain keep their numbers and results, and new ones
@@ -104,7 +115,7 @@ func (s *Set) replace(next []Replica) {
 		} else if slices.Contains(s.Sole, r.Addr) {
 			r.Original, r.Result = true, s.Whole
 		}
-		anyHealthy = anyHealthy || r.isHealthy()
+		anyHealthy = anyHealthy || r.isHealthy() && !r.isMissing()
 	}
 	number := 1
 	for i := range next {
@@ -135,6 +146,9 @@ func (s *Set) Report(addr, failure string, now time.Time) {
 			return
 		}
 		result, r.Waiting = &r.Result, false
+		if failure != "" && r.isMissing() {
+			r.GraceEnd = now // if the address works again, it may belong to another service
+		}
 	}
 	if (failure == "") != (result.Failure == "") {
 		result.Since = now
@@ -164,12 +178,15 @@ func (s *Set) Expand(out []node.Physical, p *node.Physical) []node.Physical {
 	for _, r := range used {
 		total += r.share()
 	}
-	for _, r := range used {
+	for _, r := range s.appendSticky(used) {
 		v := *p
 		v.Replica, v.URL = r.Replica, URL(p.URL, r.Addr)
 		v.Weight = cmp.Or(p.Weight, 1) * r.share() / total
 		if r.Failure != "" && applyFailure(&v.Standing, r.Failure+" ("+r.Addr+")", r.Since) {
 			v.Standing.NoAnswer = node.NoAnswer(r.Failure)
+		}
+		if r.isMissing() && v.Standing.Fit() {
+			v.Standing.Drain, v.Standing.Why = true, missingReason
 		}
 		out = append(out, v)
 	}
@@ -179,14 +196,14 @@ func (s *Set) Expand(out []node.Physical, p *node.Physical) []node.Physical {
 // share returns the replica's relative weight. RFC 2782 gives weight 0 a small share.
 func (r *Replica) share() float64 { return float64(max(r.Weight, 1)) }
 
-// inUse omits SRV records with a worse priority than a replica that has not failed, and waiting
-// replicas while another is healthy.
+// inUse omits missing replicas, SRV records with a worse priority than a replica that has not
+// failed, and waiting replicas while another is healthy.
 func (s *Set) inUse() (used []*Replica) {
-	anyHealthy := slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.isHealthy() })
+	anyHealthy := slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.isHealthy() && !r.isMissing() })
 	anyUsable := false
 	for i := range s.Replicas {
 		r := &s.Replicas[i]
-		if anyUsable && r.Priority > used[len(used)-1].Priority {
+		if r.isMissing() || anyUsable && r.Priority > used[len(used)-1].Priority {
 			break
 		}
 		if !r.Waiting || !anyHealthy {

@@ -17,7 +17,7 @@ func setAddrs(s *Set, list string) {
 	for a := range strings.FieldsSeq(list) {
 		addrs = append(addrs, netip.MustParseAddr(a))
 	}
-	s.SetAddrs(addrs, "80")
+	s.SetAddrs(addrs, "80", time.Now())
 }
 
 // expect compares the members that s makes of a physical with weight 6.
@@ -104,7 +104,7 @@ func TestSRVWeightsAndPriorities(t *testing.T) {
 		{Target: "a.", Port: 1, Weight: 2},
 		{Target: "a.", Port: 2},
 		{Target: "b.", Port: 1, Priority: 1, Weight: 3},
-	})
+	}, now)
 	s.Report("a.:1", "503", now)
 	expect(t, s, host, "1=a.:1*4 down: 503 (a.:1), 2=a.:2*2")
 	s.Report("a.:2", "503", now)
