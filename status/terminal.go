@@ -247,12 +247,20 @@ func fitColumns(columns []textColumn, widths []int, width int) []bool {
 // writeWrapped writes text wrapped at width, indenting continuation lines. 0 disables wrapping.
 func writeWrapped(b *bufio.Writer, text string, width int) {
 	const indent = "    "
+	writeLine := func(line string) {
+		if !strings.Contains(line, "://") {
+			line = truncate(line, width)
+		}
+		fmt.Fprintln(b, line)
+	}
 	l, n := "", 0 // the current line and its length in characters
 	for word := range strings.SplitSeq(text, " ") {
-		word = truncate(word, max(0, width-len(indent)))
+		if !strings.Contains(word, "://") { // a link is useless unless it is whole
+			word = truncate(word, max(0, width-len(indent)))
+		}
 		w := utf8.RuneCountInString(word)
 		if width > 0 && n > len(indent) && n+1+w > width {
-			fmt.Fprintln(b, truncate(l, width))
+			writeLine(l)
 			l, n = indent+word, len(indent)+w
 			continue
 		}
@@ -261,7 +269,7 @@ func writeWrapped(b *bufio.Writer, text string, width int) {
 		}
 		l, n = l+word, n+w
 	}
-	fmt.Fprintln(b, truncate(l, width))
+	writeLine(l)
 }
 
 // truncate shortens s to width characters, ending in an ellipsis. 0 means unlimited.

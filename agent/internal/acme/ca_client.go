@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -12,9 +13,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/mholt/acmez/v3"
@@ -25,10 +26,17 @@ import (
 
 // certAuthority is the interface to a CA.
 type certAuthority interface {
-	// order returns a new private key and its certificate chain in PEM. It continues the order in
-	// placed, or places one and stores it there.
-	order(ctx context.Context, name string, replaces *x509.Certificate, placed *atomic.Pointer[placedOrder]) (string, *orderFailure)
+	// order returns a new private key and its certificate chain in PEM.
+	order(ctx context.Context, req orderRequest) (string, *orderFailure)
 	renewalInfo(ctx context.Context, leaf *x509.Certificate) (renewalWindow, error)
+}
+
+// orderRequest describes one attempt to obtain a certificate.
+type orderRequest struct {
+	name     string
+	replaces *x509.Certificate  // nil for the first certificate
+	resume   *placedOrder       // the order to continue; nil to place one
+	onPlaced func(*placedOrder) // called when the CA has accepted a new order
 }
 
 // placedOrder is an order that the CA has accepted, with everything needed to complete it.
@@ -43,7 +51,18 @@ type orderFailure struct {
 	ordered       bool          // an order was placed and counts against rate limits
 	retryAfter    time.Duration // delay requested by the CA
 	limit         limitScope
+	fate          orderFate
 }
+
+// orderFate is the state of the order after a failed attempt.
+type orderFate int
+
+const (
+	orderOver    orderFate = iota // none was placed, or it cannot succeed
+	orderUnknown                  // the CA does not know the order, or it is another account's
+	orderOpen                     // the next attempt continues it
+	orderSlow                     // like orderOpen, but the attempt only ran out of time
+)
 
 // caClient implements certAuthority with the configured ACME server.
 type caClient struct{ s *activeSettings }
@@ -55,6 +74,7 @@ type caTransport struct {
 	*http.Transport
 	status     int           // of the last response
 	retryAfter time.Duration // from the last response, if its status is 429 or 503
+	links      []string      // Link headers of the last response that explain an error
 	onLimit    func()        // if not nil, called after such a response
 }
 
@@ -70,14 +90,22 @@ func (c caClient) newSession() (*caTransport, *protocol.Client) {
 // request twice after a server error, and an order that succeeds then is not lost.
 const maxImmediateRetry = 5 * time.Second
 
-// RoundTrip limits the response size and records Retry-After; the ACME library does neither.
+// explanatoryLink matches the links that RFC 8555 adds to errors, in sections 6.6 and 7.3.3.
+var explanatoryLink = regexp.MustCompile(`<([^<>\s]+)>\s*;\s*rel="?(?:help|terms-of-service)\b`)
+
+// RoundTrip limits the response size, and records headers that the ACME library does not return.
 func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	v.status, v.retryAfter = 0, 0
+	v.status, v.retryAfter, v.links = 0, 0, nil
 	res, err := v.Transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
 	res.Body, v.status = http.MaxBytesReader(nil, res.Body, 1<<20), res.StatusCode
+	for _, header := range res.Header.Values("Link") {
+		for _, m := range explanatoryLink.FindAllStringSubmatch(header, -1) {
+			v.links = append(v.links, m[1])
+		}
+	}
 	if v.status == http.StatusTooManyRequests || v.status == http.StatusServiceUnavailable {
 		v.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
 		if v.onLimit != nil {
@@ -90,26 +118,29 @@ func (v *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-func (c caClient) order(ctx context.Context, name string, replaces *x509.Certificate, placed *atomic.Pointer[placedOrder]) (string, *orderFailure) {
+// wasRejected reports whether the last response was an error that repeating would not change.
+func (v *caTransport) wasRejected() bool {
+	return v.status/100 == 4 && v.status != http.StatusTooManyRequests && v.status != http.StatusRequestTimeout
+}
+
+func (c caClient) order(ctx context.Context, req orderRequest) (string, *orderFailure) {
 	v, api := c.newSession()
 	defer v.CloseIdleConnections()
 	account, err := c.findAccount(ctx, api)
-	if err != nil {
-		return "", v.describeFailure(err, "")
-	}
-	s := &orderSession{api: api, transport: v, account: account, name: name, resumed: placed.Load() != nil}
-	var order protocol.Order
+	s := &orderSession{api: api, transport: v, account: account, name: req.name, placed: req.resume, resumed: req.resume != nil}
 	if s.resumed {
-		order, err = api.GetOrder(ctx, account, protocol.Order{Location: placed.Load().URL})
-	} else {
-		order, err = s.place(ctx, replaces, placed)
+		s.fate = orderOpen
 	}
 	var text string
-	if err == nil {
-		text, err = s.complete(ctx, order, placed.Load().Key)
+	if err != nil {
+		req.name = ""
+	} else {
+		text, err = s.run(ctx, req)
 	}
 	if err != nil {
-		return "", v.describeFailure(err, name)
+		f := v.describeFailure(err, req.name)
+		f.fate = s.fate
+		return "", f
 	}
 	return text, nil
 }
@@ -135,17 +166,52 @@ func (c caClient) findAccount(ctx context.Context, api *protocol.Client) (protoc
 }
 
 // orderSession performs the steps of one order. The library's own sequence of them cannot continue
-// an order that another process has placed.
+// an order from an earlier attempt.
 type orderSession struct {
 	api       *protocol.Client
 	transport *caTransport
 	account   protocol.Account
 	name      string
-	resumed   bool // the last request of the other process may still be taking effect
+	placed    *placedOrder
+	fate      orderFate // if the current step fails
+	resumed   bool      // the last request of the previous attempt may still be taking effect
 }
 
-// place creates a key and an order, and stores them in placed.
-func (s *orderSession) place(ctx context.Context, replaces *x509.Certificate, placed *atomic.Pointer[placedOrder]) (order protocol.Order, err error) {
+// run places or fetches the order, completes it, and returns key and chain in PEM.
+func (s *orderSession) run(ctx context.Context, req orderRequest) (_ string, err error) {
+	var order protocol.Order
+	if s.resumed {
+		order, err = s.api.GetOrder(ctx, s.account, protocol.Order{Location: s.placed.URL})
+		if err != nil && s.transport.wasRejected() {
+			s.fate = orderUnknown
+		}
+	} else if order, err = s.place(ctx, req.replaces); err == nil && order.Location != "" {
+		s.fate = orderOpen
+		req.onPlaced(s.placed)
+	}
+	if err != nil {
+		return "", err
+	}
+	if order, err = s.complete(ctx, order); err != nil {
+		// A problem in a successful response is the error of an authorization.
+		_, isProblem := errors.AsType[protocol.Problem](err)
+		if order.Status == protocol.StatusInvalid || isProblem && (s.transport.status/100 == 2 || s.transport.wasRejected()) {
+			s.fate = orderOver
+		}
+		return "", err
+	}
+	chains, err := s.api.GetCertificateChain(ctx, s.account, order.Certificate)
+	if err != nil {
+		return "", err
+	}
+	if len(chains) == 0 {
+		return "", errors.New("the CA returned no certificate")
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: s.placed.Key})) + string(chains[0].ChainPEM), nil
+}
+
+// place creates a key and an order, and stores them in s.placed.
+func (s *orderSession) place(ctx context.Context, replaces *x509.Certificate) (order protocol.Order, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return order, err
@@ -166,48 +232,50 @@ func (s *orderSession) place(ctx context.Context, replaces *x509.Certificate, pl
 		order, err = s.api.NewOrder(ctx, s.account, request)
 	}
 	if err == nil {
-		placed.Store(&placedOrder{URL: order.Location, Key: der})
+		s.placed = &placedOrder{URL: order.Location, Key: der}
 	}
 	return order, err
 }
 
-// complete takes an order from any status to its certificate, and returns key and chain in PEM.
-func (s *orderSession) complete(ctx context.Context, order protocol.Order, key []byte) (_ string, err error) {
+// maxPollDelay limits the growing delay between queries for an order that the CA is processing.
+const maxPollDelay = 8 * time.Second
+
+// complete takes an order from any status to valid. It always returns the last known state.
+func (s *orderSession) complete(ctx context.Context, order protocol.Order) (_ protocol.Order, err error) {
 	finalized := func(o protocol.Order) bool {
 		return o.Status == protocol.StatusProcessing || o.Status == protocol.StatusValid
 	}
 	if !finalized(order) {
-		for _, url := range order.Authorizations {
+		for _, url := range order.Authorizations { // these have the error of an invalid order
 			if err := s.authorize(ctx, url); err != nil {
-				return "", err
-			}
-		}
-		if order, err = s.finalize(ctx, order, key); err != nil && s.resumed && s.transport.retryAfter == 0 {
-			if now, getErr := s.api.GetOrder(ctx, s.account, order); getErr == nil && finalized(now) {
-				order, err = now, nil
+				return order, err
 			}
 		}
 	}
-	for err == nil && order.Status == protocol.StatusProcessing {
-		component.Sleep(ctx, time.Second)
+	if !finalized(order) && order.Status != protocol.StatusInvalid {
+		// An earlier request may have finalized the order, although its response was lost.
+		if order, err = s.finalize(ctx, order, s.placed.Key); err != nil && s.transport.retryAfter == 0 {
+			first := *s.transport
+			if now, getErr := s.api.GetOrder(ctx, s.account, order); getErr == nil && finalized(now) {
+				order, err = now, nil
+			} else {
+				*s.transport = first // describes err
+			}
+		}
+	}
+	for delay := time.Second; err == nil && order.Status == protocol.StatusProcessing; delay = min(2*delay, maxPollDelay) {
+		component.Sleep(ctx, delay)
 		order, err = s.api.GetOrder(ctx, s.account, order) // fails once ctx is done
 	}
 	switch {
-	case err != nil:
-		return "", err
-	case order.Error != nil:
-		return "", *order.Error
+	case order.Status == protocol.StatusInvalid && order.Error != nil:
+		return order, *order.Error
+	case err != nil && order.Status != protocol.StatusInvalid:
+		return order, err
 	case order.Status != protocol.StatusValid:
-		return "", fmt.Errorf("the order has the status %q", order.Status)
+		return order, fmt.Errorf("the order has the status %q", order.Status)
 	}
-	chains, err := s.api.GetCertificateChain(ctx, s.account, order.Certificate)
-	if err != nil {
-		return "", err
-	}
-	if len(chains) == 0 {
-		return "", errors.New("the CA returned no certificate")
-	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})) + string(chains[0].ChainPEM), nil
+	return order, nil
 }
 
 // authorize starts the http-01 challenge of an authorization and waits for the result. The response
@@ -236,7 +304,7 @@ func (s *orderSession) finalize(ctx context.Context, order protocol.Order, der [
 	parsed, _ := x509.ParsePKCS8PrivateKey(der)
 	key, ok := parsed.(*ecdsa.PrivateKey)
 	if !ok {
-		return order, errors.New("the old process handed over an invalid key")
+		return order, errors.New("the stored key of the order is invalid")
 	}
 	request, err := acmez.NewCSR(key, []string{s.name})
 	if err != nil {
@@ -251,7 +319,8 @@ var remedies = map[string]string{
 	protocol.ProblemTypeConnection:              "open port 80 on every address of the name, remove dead load balancers from DNS, then reload",
 	protocol.ProblemTypeUnauthorized:            "point every address of the name at a load balancer with the same acme.secret, then reload",
 	protocol.ProblemTypeCAA:                     "allow this CA in the name's CAA records, then reload",
-	protocol.ProblemTypeRateLimited:             "wait: the agent retries when the CA's rate limit allows",
+	protocol.ProblemTypeRateLimited:             "follow the CA's instructions, if any, or wait: the agent retries when the rate limit allows",
+	protocol.ProblemTypeUserActionRequired:      "follow the CA's instructions, then reload",
 	protocol.ProblemTypeRejectedIdentifier:      "add a certificate file for this host to listen.certificates",
 	protocol.ProblemTypeInvalidContact:          "correct acme.email",
 	protocol.ProblemTypeExternalAccountRequired: bindingRemedy,
@@ -267,8 +336,7 @@ func (v *caTransport) describeFailure(err error, name string) *orderFailure {
 	f.cause, f.remedy = err.Error(), "if this persists, check that acme.directory is correct and "+
 		"reachable from this host"
 	if isProblem {
-		f.cause = "the CA returned " +
-			strings.TrimPrefix(p.Type, protocol.ProblemTypeNamespace) + ": " + p.Detail
+		f.cause = "the CA returned " + describeProblem(p)
 		if name == "" && (p.Type == protocol.ProblemTypeUnauthorized || p.Type == protocol.ProblemTypeMalformed) {
 			f.remedy = "if the CA requires external account binding, " + bindingRemedy
 		} else if remedy := remedies[p.Type]; remedy != "" {
@@ -280,8 +348,24 @@ func (v *caTransport) describeFailure(err error, name string) *orderFailure {
 		f.remedy = "set acme.ca to the root certificate of the ACME server, " +
 			"or install the ca-certificates package"
 	}
-	f.cause = strings.ReplaceAll(f.cause, ";", ",") // ";" separates cause and remedy
+	for _, link := range v.links {
+		if v.status >= http.StatusBadRequest && !strings.Contains(f.cause, link) {
+			f.cause += " See " + link
+		}
+	}
 	return &f
+}
+
+// describeProblem returns all text and links of a problem document.
+func describeProblem(p protocol.Problem) string {
+	text := strings.TrimPrefix(p.Type, protocol.ProblemTypeNamespace) + ": " + cmp.Or(p.Detail, p.Title)
+	if p.Instance != "" {
+		text += " See " + p.Instance
+	}
+	for _, sub := range p.Subproblems {
+		text += " - " + describeProblem(sub.Problem)
+	}
+	return text
 }
 
 func (c caClient) renewalInfo(ctx context.Context, leaf *x509.Certificate) (renewalWindow, error) {

@@ -29,7 +29,8 @@ func (m *Manager) Challenge(host, token string) string {
 // CA's renewal window at different times, so a peer may order before this node considers it due.
 func (r *record) expectsChallenge() bool {
 	now := time.Now()
-	return !now.Before(r.renewalTime()) || r.attempts.Failures > 0 && now.Before(r.attempts.Next)
+	return !now.Before(r.renewalTime()) || r.attempts.hasOrder() ||
+		r.attempts.Failures > 0 && now.Before(r.attempts.Next)
 }
 
 // mayMissOrders reports whether a load balancer with the same account could order without this node

@@ -28,5 +28,7 @@
 //     node depends on another.
 //   - The time of the next attempt is saved and replicated before ordering, so that a crash loop,
 //     or a node that takes over, still backs off.
+//   - An accepted order and its key are saved and replicated with the attempts. Whichever node
+//     makes the next attempt continues that order, because CAs limit the certificates per name.
 //   - Nodes exchange durations, never clock readings.
 package acme

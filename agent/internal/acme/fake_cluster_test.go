@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,6 +42,8 @@ type world struct {
 	revoked  time.Time                  // certificates from before are to be renewed
 	tries    []try
 	messages [][]byte
+
+	resumeFault func(by int) *orderFailure // like fault, for an order that is continued
 }
 
 type try struct {
@@ -186,21 +187,31 @@ func (w inhabitant) ask(_ context.Context, to *node.Node, message []byte) ([]byt
 	return answer, err
 }
 
-func (w inhabitant) order(ctx context.Context, name string, replaces *x509.Certificate, placed *atomic.Pointer[placedOrder]) (_ string, f *orderFailure) {
+// order uses the time at which the certificate is ready as the URL of the order.
+func (w inhabitant) order(ctx context.Context, req orderRequest) (_ string, f *orderFailure) {
+	placed := req.resume
 	w.with(func() {
-		if !placed.CompareAndSwap(nil, &placedOrder{URL: name}) {
-			return // continued, not placed
+		if placed != nil {
+			if w.resumeFault != nil {
+				f = w.resumeFault(w.i)
+			}
+			return
 		}
-		if w.tries = append(w.tries, try{w.i, time.Now(), replaces != nil, name}); w.fault != nil {
+		placed = &placedOrder{URL: time.Now().Add(w.takes).Format(time.RFC3339Nano)}
+		if w.tries = append(w.tries, try{w.i, time.Now(), req.replaces != nil, req.name}); w.fault != nil {
 			f = w.fault(w.i)
 		}
 	})
+	if req.resume == nil && (f == nil || f.fate == orderOpen) {
+		req.onPlaced(placed)
+	}
+	ready, _ := time.Parse(time.RFC3339Nano, placed.URL)
 	select {
 	case <-ctx.Done():
-		return "", &orderFailure{cause: "broken off", ordered: true}
-	case <-time.After(w.takes):
+		return "", &orderFailure{cause: "broken off", ordered: true, fate: orderOpen}
+	case <-time.After(time.Until(ready)):
 	}
-	return issue(name, time.Now().Add(-w.backdate)), f
+	return issue(req.name, time.Now().Add(-w.backdate)), f
 }
 
 func (w inhabitant) renewalInfo(_ context.Context, leaf *x509.Certificate) (a renewalWindow, err error) {

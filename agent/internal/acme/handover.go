@@ -28,7 +28,7 @@ func (m *Manager) HandOver() (state Handover, resume func()) {
 	m.handedOver = true
 	if c := m.ordering; c != nil && m.claimIsCurrent(c) {
 		c.cancel()
-		m.interrupted = &interruptedOrder{c.name, c.settings.Directory, c.record.version(), c.placed.Load()}
+		m.interrupted = &interruptedOrder{c.name, c.settings.Directory, c.record.version(), c.attempts.Order}
 	}
 	m.queueAll()
 	return Handover{maps.Clone(m.unsaved), m.interrupted}, func() {
@@ -63,7 +63,9 @@ func (m *Manager) claimInterrupted() *orderClaim {
 	if r == nil || s.keys == nil || s.Directory != o.Directory || r.version() != o.Replaces {
 		return nil
 	}
-	c := m.announceOrder(o.Name, r, r.attempts) // the attempt is already counted
-	c.placed.Store(o.Placed)
-	return c
+	t := r.attempts                       // the attempt is already counted
+	if o.Placed != nil && !t.hasOrder() { // f3a0823 has the order only here
+		t.Order, t.OrderUntil = o.Placed, r.orderDeadline()
+	}
+	return m.announceOrder(o.Name, r, t)
 }

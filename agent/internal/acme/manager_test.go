@@ -54,16 +54,18 @@ func TestNextNodeRenewsForDeadNode(t *testing.T) {
 	})
 }
 
-func TestTakeoverDuringOrderBacksOff(t *testing.T) {
+func TestTakeoverContinuesOrderAfterBackoff(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.takes = time.Minute
 		w.start(1, 2)
 		w.pass(30 * time.Second)
 		w.stop(1)
 		w.pass(100 * time.Second)
-		w.wantOrders(1)
+		if w.running[2].Certificate(site) != nil {
+			w.t.Error("the second node did not wait")
+		}
 		w.pass(2 * time.Minute)
-		w.wantOrders(1, 2)
+		w.wantOrders(1)
 		w.wantShared()
 	})
 }
@@ -300,7 +302,7 @@ func FuzzRecord(f *testing.F) {
 		var l syncList
 		_ = json.Unmarshal(text, &l)
 		m.mergeRecords(l)
-		if time.Until(r.attempts.Next) > maxBackoff || time.Until(m.pausedUntil()) > maxPause || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
+		if time.Until(r.attempts.Next) > maxBackoff || time.Until(r.attempts.OrderUntil) > maxOrderAge || time.Until(m.pausedUntil()) > maxPause || r.backoff() <= 0 || m.queuePosition(site, r) != 0 || r.cert != nil && r.cert.pair.Leaf.VerifyHostname(site) != nil {
 			t.Errorf("record %+v", r)
 		}
 	})

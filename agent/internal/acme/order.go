@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"sync/atomic"
+	"strings"
 	"time"
 )
 
@@ -19,7 +19,9 @@ const (
 	maxOrdersPerHour      = 4
 	duplicateCertInterval = 36 * time.Hour // just over a fifth of a week
 
-	orderTimeout          = 2 * time.Minute
+	orderTimeout          = 2 * time.Minute  // per attempt, because other names wait meanwhile
+	slowOrderDelay        = time.Minute      // between attempts while the CA is working on the order
+	maxOrderAge           = 24 * time.Hour   // after which an unfinished order is given up
 	staggerDelay          = 30 * time.Second // extra wait per position in the queue
 	maxUnreachableBackoff = 15 * time.Minute // after an attempt that placed no order
 	maxBackoff            = 7 * 24 * time.Hour
@@ -38,13 +40,23 @@ func (r *record) backoff() time.Duration {
 	return d
 }
 
+// orderDeadline returns when to give up an order that is placed now. A short-lived certificate has
+// time for four orders in the last third of its lifetime.
+func (r *record) orderDeadline() time.Time {
+	age := maxOrderAge
+	if c := r.current(); c != nil {
+		age = min(age, c.lifetime()/12)
+	}
+	return time.Now().Add(age)
+}
+
 // nextOrderTime returns the earliest time at which an order is both needed and allowed.
 func (r *record) nextOrderTime() time.Time {
 	at := r.renewalTime()
 	if !r.retryNow || r.attempts.MustWait {
 		at = later(at, r.attempts.Next)
 	}
-	if orders := r.attempts.Orders; len(orders) >= maxOrdersPerHour {
+	if orders := r.attempts.Orders; len(orders) >= maxOrdersPerHour && !r.attempts.hasOrder() {
 		at = later(at, orders[len(orders)-maxOrdersPerHour].Add(time.Hour))
 	}
 	return at
@@ -90,7 +102,7 @@ func (m *Manager) dueNames() (due []string) {
 	return due
 }
 
-// orderClaim is an order that this node has committed to placing.
+// orderClaim is an order that this node has committed to placing or continuing.
 type orderClaim struct {
 	name         string
 	settings     *activeSettings
@@ -98,7 +110,6 @@ type orderClaim struct {
 	oldCert      *certificate
 	prevAttempts orderAttempts
 	attempts     orderAttempts
-	placed       atomic.Pointer[placedOrder] // set once the CA has accepted the order
 	cancel       context.CancelFunc
 }
 
@@ -122,7 +133,9 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 		return nil
 	}
 	t := r.attempts.rebase(now, now)
-	t.Failures, t.Orders, t.MustWait = t.Failures+1, append(t.Orders, now), true
+	if t.Failures, t.MustWait = t.Failures+1, t.Order == nil; t.Order == nil {
+		t.Orders = append(t.Orders, now)
+	}
 	return m.announceOrder(name, r, t)
 }
 
@@ -135,6 +148,19 @@ func (m *Manager) announceOrder(name string, r *record, t orderAttempts) *orderC
 	m.publishAttempts(name, r, t)
 	c.attempts, m.ordering = r.attempts, c
 	return c
+}
+
+// recordPlaced saves and replicates an order that the CA has accepted, so that it outlives this
+// attempt. Continuing it counts against no rate limit, so a restart need not wait.
+func (m *Manager) recordPlaced(c *orderClaim, o *placedOrder) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.claimIsCurrent(c) {
+		t := c.attempts
+		t.Order, t.OrderUntil, t.MustWait = o, c.record.orderDeadline(), false
+		m.publishAttempts(c.name, c.record, t)
+		c.attempts = c.record.attempts
+	}
 }
 
 // queuePosition returns how many nodes get to order before this one. m.mu must be held.
@@ -188,8 +214,21 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 	if c.oldCert != nil {
 		replaces = c.oldCert.pair.Leaf
 	}
-	m.cfg.Log.Info("ordering a certificate", "name", c.name, "directory", c.settings.Directory)
-	text, failed := c.settings.authority.order(ctx, c.name, replaces, &c.placed)
+	message := "ordering a certificate"
+	if c.attempts.Order != nil {
+		message = "continuing an unfinished certificate order"
+	}
+	m.cfg.Log.Info(message, "name", c.name, "directory", c.settings.Directory)
+	text, failed := c.settings.authority.order(ctx, orderRequest{
+		name: c.name, replaces: replaces, resume: c.attempts.Order,
+		onPlaced: func(o *placedOrder) { m.recordPlaced(c, o) },
+	})
+	if failed != nil && failed.fate == orderOpen && failed.retryAfter == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		failed = &orderFailure{
+			cause:  "the CA has not completed the order yet",
+			remedy: "wait: the agent keeps asking for the certificate", ordered: true, fate: orderSlow,
+		}
+	}
 	var cert *certificate
 	if failed == nil {
 		var err error
@@ -243,16 +282,36 @@ func (m *Manager) recordFailure(c *orderClaim, f *orderFailure) {
 	if !f.ordered {
 		t.Orders, wait = slices.Clone(c.prevAttempts.Orders), min(wait, maxUnreachableBackoff)
 	}
+	switch f.fate {
+	case orderOver:
+		t.Order, t.OrderUntil = nil, time.Time{}
+	case orderUnknown:
+		t.Order, t.OrderUntil, wait = nil, time.Time{}, 0
+	case orderOpen:
+		wait = min(wait, maxUnreachableBackoff)
+	case orderSlow:
+		t.Failures, wait = max(c.prevAttempts.Failures, 1), min(wait, slowOrderDelay)
+	}
 	t.Next, t.MustWait = time.Now().Add(min(max(wait, c.record.limitRetryAfter(f)), maxBackoff)), f.retryAfter > 0
 	if pause := m.pauseAfter(c.name, f); pause > 0 {
 		t.PauseUntil = time.Now().Add(pause)
 		m.cfg.Log.Warn("the CA is overloaded or limits this account; pausing all orders",
 			"until", t.PauseUntil.Round(time.Second))
 	}
-	t.LastError = truncate(fmt.Sprintf("order by %s failed: %.350s; %s", c.settings.Node, f.cause, f.remedy))
+	t.LastError = formatLastError(c.settings.Node, f)
 	m.publishAttempts(c.name, c.record, t)
 	m.cfg.Log.Warn("cannot obtain a certificate", "name", c.name, "err", t.LastError,
 		"next_try", c.record.nextOrderTime().Round(time.Second))
+}
+
+// formatLastError joins the cause and the remedy of f; see [State.Failure].
+func formatLastError(node string, f *orderFailure) string {
+	words := strings.Fields(fmt.Sprintf("order by %s failed: %s", node, f.cause))
+	cause, remedy := strings.ReplaceAll(strings.Join(words, " "), "; ", ", "), "; "+f.remedy
+	if strings.Contains(words[len(words)-1], "://") {
+		remedy = " " + remedy // the semicolon must not look like part of the link
+	}
+	return cause[:min(len(cause), maxErrorBytes-len(remedy))] + remedy
 }
 
 // renewalWindow is the CA's suggested renewal period (RFC 9773). It moves earlier if the CA is

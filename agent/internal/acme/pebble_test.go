@@ -98,7 +98,7 @@ func TestOrdersAtPebble(t *testing.T) {
 	}
 	order := func(what string, a certAuthority, old *x509.Certificate, wantOrders int32, remedy string) (*x509.Certificate, *orderFailure) {
 		t.Helper()
-		text, f := a.order(t.Context(), site, old, new(atomic.Pointer[placedOrder]))
+		text, f := a.order(t.Context(), requestFor(old))
 		if n := orders.Swap(0); n != wantOrders || (f == nil) != (remedy == "") || !strings.Contains(cmp.Or(f, &orderFailure{}).remedy, remedy) {
 			t.Fatalf("%s: %d orders, %+v; want %d, %q", what, n, f, wantOrders, remedy)
 		}
@@ -117,7 +117,10 @@ func TestOrdersAtPebble(t *testing.T) {
 	}
 	roots = x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	order("while a front with another secret is asked", with(New(Config{}), "two"), nil, 1, "the same acme.secret")
+	_, f := order("while a front with another secret is asked", with(New(Config{}), "two"), nil, 1, "the same acme.secret")
+	if f.fate != orderOver {
+		t.Errorf("an order with a failed validation is kept: %+v", f)
+	}
 	leaf, _ := order("while another front is asked", with(New(Config{}), "one"), nil, 1, "")
 	if a, err := with(front, "one").renewalInfo(t.Context(), leaf); err != nil || !a.until.After(a.from) || a.retryAfter < time.Hour {
 		t.Errorf("advice %+v, %v", a, err)

@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	maxPEM       = 32 << 10 // bytes in a key and its chain
-	maxTextBytes = 600      // for text from a CA or peer
+	maxPEM        = 32 << 10 // bytes in a key and its chain
+	maxTextBytes  = 600      // for text from a CA or peer
+	maxErrorBytes = 4096     // for the error of an order, which may contain long links
+	maxOrderBytes = 2048     // for the URL and key of an order
 )
 
 // record is the state of one name.
@@ -27,7 +29,7 @@ type record struct {
 	// Local state, not replicated.
 	serving          *certificate // as in Manager.served
 	dueSince         time.Time    // zero if no order is due
-	retryNow         bool         // the configuration was reloaded since the last failure
+	retryNow         bool         // after a reload, or a restart during an order
 	suggestedRenewal time.Time    // from the CA; zero if unknown
 	nextInfoQuery    time.Time    // when to query the renewal info again
 }
@@ -141,7 +143,13 @@ type orderAttempts struct {
 	LastError string      `json:"trouble"`
 	// PauseUntil delays the orders for all names.
 	PauseUntil time.Time `json:"pause_until,omitzero"`
+	// Order is an unfinished order. Until OrderUntil, the next attempt continues it, on any node.
+	Order      *placedOrder `json:"order,omitempty"`
+	OrderUntil time.Time    `json:"order_until,omitzero"`
 }
+
+// hasOrder reports whether there is an order to continue.
+func (t orderAttempts) hasOrder() bool { return t.Order != nil && time.Now().Before(t.OrderUntil) }
 
 func (t orderAttempts) compare(o orderAttempts) int {
 	return cmp.Or(cmp.Compare(t.Count, o.Count), cmp.Compare(o.By, t.By))
@@ -159,11 +167,17 @@ func (t orderAttempts) rebase(from, to time.Time) orderAttempts {
 	} else {
 		t.PauseUntil = time.Time{}
 	}
+	if left := t.OrderUntil.Sub(from); left > 0 && t.Order != nil && len(t.Order.URL)+len(t.Order.Key) <= maxOrderBytes {
+		t.OrderUntil = to.Add(min(left, maxOrderAge))
+	} else {
+		t.Order, t.OrderUntil = nil, time.Time{}
+	}
 	t.Orders = slices.Clone(t.Orders[max(len(t.Orders)-maxOrdersPerHour, 0):])
 	for i, at := range t.Orders {
 		t.Orders[i] = to.Add(min(max(at.Sub(from), -time.Hour), 0))
 	}
-	t.Failures, t.By, t.LastError = min(max(t.Failures, 0), 1<<20), truncate(t.By), truncate(t.LastError)
+	t.Failures, t.By = min(max(t.Failures, 0), 1<<20), truncate(t.By)
+	t.LastError = t.LastError[:min(len(t.LastError), maxErrorBytes)]
 	return t
 }
 

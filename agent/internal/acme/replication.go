@@ -14,7 +14,8 @@ import (
 const (
 	syncInterval       = 10 * time.Minute // when nothing has changed
 	maxConcurrentSyncs = 16
-	maxSyncCertBytes   = 1 << 20 // per response; the rest follow in the next
+	maxSyncCertBytes   = 1 << 20   // per response; the rest follow in the next
+	maxSyncErrorBytes  = 256 << 10 // per message; further errors are shortened
 )
 
 // peer is another live load balancer.
@@ -178,8 +179,12 @@ func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 // theirs. m.mu must be held.
 func (m *Manager) exportRecords(theirs syncList) syncList {
 	ours, budget, now := syncList{}, maxSyncCertBytes, time.Now()
+	errorBudget := maxSyncErrorBytes
 	for name, r := range m.records {
 		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch)}, r.cert
+		if errorBudget -= len(e.Attempts.LastError); errorBudget < 0 {
+			e.Attempts.LastError = truncate(e.Attempts.LastError)
+		}
 		if c == nil && r.fallback != nil && !r.fallback.isFile() {
 			c = r.fallback // for a node that joins during a change of CA
 		}

@@ -73,6 +73,7 @@ func (m *Manager) load(name, directory string, findFile func(name string) *certi
 		m.unsaved[file] = encodeRecord(last.Directory, last.currentAttempts(), c)
 	}
 	r := &record{cert: ownCert, attempts: own.currentAttempts()}
+	r.retryNow = r.attempts.hasOrder() && r.attempts.By == m.cfg.Self.String()
 	if r.needsFallback() {
 		if r.fallback = findFile(name); r.fallback == nil && lastCert != nil && lastCert.Directory != directory {
 			r.fallback = lastCert

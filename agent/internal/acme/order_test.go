@@ -1,0 +1,129 @@
+package acme
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+)
+
+func failDownload(int) *orderFailure {
+	return &orderFailure{cause: "status 500", ordered: true, fate: orderOpen}
+}
+
+func TestSlowOrderIsPlacedOnce(t *testing.T) {
+	events := map[string]func(*world){
+		"nothing":   func(*world) {},
+		"node dies": func(w *world) { w.stop(1) },
+	}
+	for name, event := range configChanges {
+		events[name] = event
+	}
+	for name, event := range events {
+		for _, at := range []time.Duration{time.Minute, 150 * time.Second} { // in and between attempts
+			t.Run(fmt.Sprint(name, " after ", at), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					w.takes = 20 * time.Minute
+					w.start(1, 2)
+					w.pass(at)
+					event(w)
+					w.pass(w.takes - at + 3*time.Minute)
+					w.wantShared()
+					w.wantOrders(1)
+				})
+			})
+		}
+	}
+}
+
+func TestOrderContinuesPromptlyAfterChange(t *testing.T) {
+	for name, change := range configChanges {
+		for _, fails := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " ", fails), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					if w.takes = 30 * time.Second; fails {
+						w.takes, w.fault = time.Second, failDownload
+					}
+					w.start(1)
+					w.pass(25 * time.Second)
+					change(w)
+					w.pass(35 * time.Second)
+					w.wantShared()
+					w.wantOrders(1)
+				})
+			})
+		}
+	}
+}
+
+func TestPeerDownloadsIssuedCertificate(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fault = failDownload
+		w.resumeFault = func(by int) *orderFailure { return map[int]*orderFailure{1: failDownload(1)}[by] }
+		w.start(1, 2)
+		w.pass(3 * time.Minute)
+		w.wantShared()
+		w.wantOrders(1)
+	})
+}
+
+func TestContinuedOrderHonorsRetryAfter(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fault = func(int) *orderFailure { return &orderFailure{ordered: true, fate: orderOpen, retryAfter: time.Hour} }
+		w.start(1)
+		w.pass(time.Minute)
+		configChanges["restart"](w)
+		if w.pass(58 * time.Minute); w.running[1].Certificate(site) != nil {
+			w.t.Error("the order was continued too early")
+		}
+		w.pass(3 * time.Minute)
+		w.wantShared()
+		w.wantOrders(1)
+	})
+}
+
+func TestUnusableOrderIsReplaced(t *testing.T) {
+	for fate, within := range map[orderFate]time.Duration{
+		orderUnknown: 3 * time.Minute,
+		orderOver:    7 * time.Minute,
+		orderOpen:    maxOrderAge + 20*time.Minute,
+	} {
+		t.Run(fmt.Sprint(fate), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.fault = failDownload
+				w.resumeFault = func(int) *orderFailure { return &orderFailure{ordered: true, fate: fate} }
+				w.start(1)
+				w.pass(time.Minute)
+				w.with(func() { w.fault = nil })
+				w.pass(within - time.Minute)
+				w.wantShared()
+				w.wantOrders(1, 1)
+			})
+		})
+	}
+}
+
+// f3a0823 hands an order over separately from the records.
+func TestOrderFromReleasedHandover(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.must(json.Unmarshal([]byte(`{"files": {}, "order": {"name": "www.example.test",
+			"directory": "https://ca.test/dir", "replaces": {"directory": "", "begins": 0, "hash": ""},
+			"placed": {"url": "2000-01-01T00:05:00Z", "key": "AA=="}}}`), &w.handover))
+		w.start(1)
+		w.pass(7 * time.Minute)
+		w.wantShared()
+		w.wantOrders()
+	})
+}
+
+func TestLongErrorsFitInOneMessage(t *testing.T) {
+	m := New(Config{Log: slog.New(slog.DiscardHandler)})
+	for i := range 1000 {
+		m.records[fmt.Sprint(i)] = &record{attempts: orderAttempts{LastError: strings.Repeat("x", maxErrorBytes)}}
+	}
+	if text, err := json.Marshal(m.exportRecords(nil)); err != nil || len(text) > 2<<20 {
+		t.Errorf("the message has %d bytes: %v", len(text), err)
+	}
+}

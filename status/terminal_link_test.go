@@ -1,0 +1,15 @@
+package status
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestTerminalShowsWholeLinks(t *testing.T) {
+	link := "https://ca.test/unpause?jwt=" + strings.Repeat("0123456789", 30)
+	var out strings.Builder
+	view := View{Findings: []Finding{{Text: "orders are paused: open " + link + " to continue"}}}
+	if err := view.WriteTable(&out, 80); err != nil || !strings.Contains(out.String(), " "+link+"\n") {
+		t.Errorf("%v:\n%s", err, &out)
+	}
+}
