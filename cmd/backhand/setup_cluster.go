@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/cmd/backhand/internal/setup"
@@ -120,17 +121,22 @@ func (s *setupWizard) compareWithPeer(peer netip.AddrPort, view *status.View) er
 	case !peerHasHTTPS:
 		return nil
 	}
-	for _, c := range view.Certificates {
-		for _, name := range c.Names {
-			if serves(httpsFarm) && !slices.Contains(s.move.HTTPSNames, name) {
-				return fmt.Errorf("it has a certificate for %s, and this host has none", name)
+	at := setup.Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
+	if serves(httpsFarm) {
+		for _, c := range view.Certificates {
+			extra, err := s.move.CompareCertificate(s.c.Context, c.Names, at)
+			if err != nil {
+				return err
+			}
+			if len(extra) > 0 {
+				fmt.Fprintf(s.w, "The certificate of %v also has the names %s. This host cannot serve "+
+					"HTTPS for them.\n", peer.Addr(), sanitizeRemoteText(strings.Join(extra, ", ")))
 			}
 		}
 	}
 	if !routes(httpsFarm) {
 		return nil
 	}
-	at := setup.Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
 	if err := s.move.CompareHTTPSSites(s.c.Context, at); err != nil {
 		return fmt.Errorf("its sites differ from this host's: %w", err)
 	}

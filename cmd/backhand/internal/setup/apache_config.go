@@ -27,10 +27,15 @@ func splitApacheLine(line string) (directive string, args []string) {
 }
 
 func scanApache(text string, sites *siteInventory) {
+	inHTTPSSite := false
 	for line := range strings.Lines(text) {
 		switch directive, args := splitApacheLine(line); directive {
+		case "<virtualhost", "</virtualhost":
+			inHTTPSSite = slices.ContainsFunc(args, isHTTPSAddress)
 		case "servername", "serveralias":
-			sites.names = append(sites.names, args...)
+			if sites.names = append(sites.names, args...); inHTTPSSite {
+				sites.httpsNames = append(sites.httpsNames, args...)
+			}
 		case "sslcertificatefile", "gnutlscertificatefile":
 			sites.certificateFiles = append(sites.certificateFiles, strings.Join(args, " "))
 		}

@@ -23,14 +23,16 @@ var Loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 type WebServerMove struct {
 	serverName string
 	server     webServer
+	current    Endpoint // the web server's addresses before the move
 	to         ports
 	certbot    *certbot
 	edits      []fileEdit
 	probes     []siteProbe // the first is for the default site
 
 	// Certificates holds the contents of the agent's certificate files, by path.
-	Certificates map[string]string
-	// HTTPSNames lists the host names in those certificates.
+	Certificates     map[string]string
+	certificateNames []string // all host names in those certificates
+	// HTTPSNames lists the host names of the HTTPS sites.
 	HTTPSNames []string
 }
 
@@ -63,7 +65,7 @@ func PlanMove(ctx context.Context, program string, port uint16, configDir string
 	if !known {
 		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
 	}
-	m := &WebServerMove{serverName: program, server: server, to: ports{http: port}}
+	m := &WebServerMove{serverName: program, server: server, current: standardEndpoint, to: ports{http: port}}
 	if other := PortOwner(netip.AddrPortFrom(Loopback, port)); other != "" {
 		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
 	}
@@ -167,7 +169,8 @@ func (m *WebServerMove) planHTTPS(sites *siteInventory, certificateDir string) (
 	m.Certificates = map[string]string{}
 	for _, l := range lineages {
 		file := filepath.Join(certificateDir, l.name+".pem")
-		m.Certificates[file], m.HTTPSNames = l.pem, append(m.HTTPSNames, l.names...)
+		m.Certificates[file], m.certificateNames = l.pem, append(m.certificateNames, l.names...)
+		m.HTTPSNames = append(m.HTTPSNames, sites.namesServedWith(l.names)...)
 		edits = append(edits, newFileEdit(file, l.pem, 0o640))
 	}
 	return edits, nil
@@ -177,7 +180,7 @@ func (m *WebServerMove) planHTTPS(sites *siteInventory, certificateDir string) (
 func (m *WebServerMove) recordResponses(ctx context.Context, sites *siteInventory) error {
 	plain := siteURLs("http", slices.Concat(sites.names, m.HTTPSNames))
 	for _, url := range slices.Concat([]string{defaultSiteURL}, plain, siteURLs("https", m.HTTPSNames)) {
-		response, err := standardEndpoint.request(ctx, url, nil)
+		response, err := m.current.request(ctx, url, nil)
 		if err != nil {
 			return fmt.Errorf("each site must respond, and have a certificate that this host "+
 				"trusts: %w", err)
@@ -196,8 +199,23 @@ func (m *WebServerMove) NewEndpoint() Endpoint {
 	return e
 }
 
-// CompareHTTPSSites returns an error unless another host responds to the names in this host's
-// certificates as this host does, over both schemes.
+// CompareCertificate checks the names in a certificate of another host. It returns an error if that
+// host has a site for which this host has no certificate. Otherwise it returns the extra names.
+//
+// A name counts as extra if this host has a certificate for another name in the list, and the other
+// host shows no sign of a site with that name.
+func (m *WebServerMove) CompareCertificate(ctx context.Context, names []string, other Endpoint) (extra []string, err error) {
+	extra = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return matchesAnyName(m.certificateNames, name) })
+	for _, name := range extra {
+		if len(extra) == len(names) || hasOwnSite(ctx, name, other, m.current) {
+			return nil, fmt.Errorf("it has a certificate for %s, and this host has none", name)
+		}
+	}
+	return extra, nil
+}
+
+// CompareHTTPSSites returns an error unless another host responds to the names of this host's HTTPS
+// sites as this host does, over both schemes.
 func (m *WebServerMove) CompareHTTPSSites(ctx context.Context, other Endpoint) error {
 	urls := slices.Concat(siteURLs("http", m.HTTPSNames), siteURLs("https", m.HTTPSNames))
 	for _, p := range m.probes {

@@ -79,6 +79,9 @@ func scanNginx(text string, sites *siteInventory) {
 			sites.certificateFiles = append(sites.certificateFiles, d.args[0])
 		}
 		for _, d := range b.find("listen") {
+			if isHTTPSAddress(d.args[0]) {
+				sites.httpsNames = append(sites.httpsNames, names...)
+			}
 			if port, _ := (ports{http: 80}).replacementFor(d.args[0]); port != 0 {
 				sites.port80Names = append(sites.port80Names, names...)
 				sites.hasPort80Default = sites.hasPort80Default || d.isDefaultServer()

@@ -96,6 +96,23 @@ func (p siteProbe) check(ctx context.Context, at Endpoint) error {
 	return err
 }
 
+// unknownSiteName reaches the default site.
+const unknownSiteName = "backhand-setup.invalid"
+
+// hasOwnSite reports whether the response for name at one endpoint differs both from its default
+// site and from the response at a second endpoint.
+func hasOwnSite(ctx context.Context, name string, at, second Endpoint) bool {
+	get := func(e Endpoint, name string) (r siteResponse) {
+		for _, u := range siteURLs("http", []string{name}) {
+			r, _ = e.request(ctx, u, nil) // a closed connection is compared like a status
+			r.location = strings.Replace(r.location, strings.Trim(strings.TrimPrefix(u, "http:"), "/"), "HOST", 1)
+		}
+		return r
+	}
+	response := get(at, name)
+	return response != get(at, unknownSiteName) && response != get(second, name)
+}
+
 // waitForSites waits until each probe has had its expected response.
 func waitForSites(ctx context.Context, probes []siteProbe, at Endpoint) error {
 	for _, p := range probes {

@@ -40,11 +40,37 @@ var webServers = map[string]webServer{
 // siteInventory describes the sites in a web server's configuration.
 type siteInventory struct {
 	names            []string // server names as written, including patterns
+	httpsNames       []string // the names of sites on port 443
 	certificateFiles []string
 
 	// Only for nginx: the server names on port 80, and whether that port has a default_server.
 	port80Names      []string
 	hasPort80Default bool
+}
+
+// namesServedWith returns the names of the HTTPS sites that a certificate is for. It omits the
+// certificate's extra names, such as a mail server's. If no site has one of its names, it belongs
+// to a default site, and all names count.
+func (s *siteInventory) namesServedWith(certificateNames []string) (names []string) {
+	for _, name := range certificateNames {
+		if matchesAnyName(s.httpsNames, name) {
+			names = append(names, name)
+		}
+	}
+	for _, name := range s.httpsNames { // for wildcard certificates
+		name = strings.TrimPrefix(strings.ToLower(name), ".")
+		if matchesAnyName(certificateNames, name) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return certificateNames
+	}
+	return names
+}
+
+func isHTTPSAddress(address string) bool {
+	return address == "443" || strings.HasSuffix(address, ":443")
 }
 
 // ports holds the ports that replace 80 and 443. If https is 0, port 443 is not moved.
@@ -63,7 +89,7 @@ var endsInPort = regexp.MustCompile(`(^|:)\d+$|^unix:`)
 // an error, because one loopback port would merge sites that were separate.
 func (p ports) replacementFor(address string) (uint16, error) {
 	old, port := "80", p.http
-	if p.https != 0 && (address == "443" || strings.HasSuffix(address, ":443")) {
+	if p.https != 0 && isHTTPSAddress(address) {
 		old, port = "443", p.https
 	}
 	host, hasOldPort := strings.CutSuffix(address, ":"+old)
