@@ -22,6 +22,9 @@ type zone map[string]string
 type zoneResolver struct{ atomic.Pointer[zone] }
 
 func (r *zoneResolver) query(ctx context.Context, name, kind string) ([]string, error) {
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	z := *r.Load()
 	data, ok := z[name+" "+kind]
 	if !ok {
