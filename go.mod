@@ -19,7 +19,7 @@ require (
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: Let's Encrypt's own authority for them
 	github.com/mdlayher/packet v1.2.0 // shared addresses: sockets for ARP and neighbour discovery
 	github.com/mholt/acmez/v3 v3.1.7 // the protocol by which certificates are ordered, with advice on renewals
-	github.com/miekg/dns v1.1.73 // tests: the name server that pebble asks
+	github.com/miekg/dns v1.1.73 // reads resolv.conf; tests: the name server that pebble asks
 	github.com/pires/go-proxyproto v0.15.0 // headers of the PROXY protocol
 	github.com/prometheus/client_golang v1.25.0 // metrics; only package status imports it
 	github.com/prometheus/client_model v0.6.3 // status: metrics without those of each member

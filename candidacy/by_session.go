@@ -152,16 +152,26 @@ func (r *Request) pathParameters(name string) []string {
 	return r.valueBuf
 }
 
-// sessionOwner returns the candidate, or else the untried draining member, that value identifies.
+// sessionOwner returns the candidate, or else the untried draining member, that value identifies. A
+// draining replica keeps its own sessions, although the other replicas match them too.
 func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
-	if m := matchSessionValue(in, value, req.Client); m != nil || req.Farm == nil {
-		return m
+	candidate := matchSessionValue(in, value, req.Client)
+	if req.Farm == nil || candidate != nil && candidate.Replica().Addr == "" {
+		return candidate
 	}
 	m := matchSessionValue(req.Farm.Draining, value, req.Client)
 	if m == nil || wasTried(m, req.tried) || (Age{Beats: maxDrainingMissedBeats}).exceededBy(m, req.Now) {
-		return nil
+		return candidate
+	}
+	if hash, isToken := parseMemberToken(value); candidate != nil && !(isToken && holdsSession(m, hash, req.Client)) {
+		return candidate
 	}
 	return m
+}
+
+// holdsSession reports whether the session began at m, and not just at the same physical.
+func holdsSession(m *node.Member, hash uint64, client netip.Addr) bool {
+	return m.Affinity(hash, client) >= 1<<63
 }
 
 // matchSessionValue returns the first member whose token is value or whose address starts it. IPv6
