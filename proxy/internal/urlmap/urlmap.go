@@ -19,13 +19,15 @@ import (
 //   - URLs with the host of any member, the farm's name, the client's host or no host are mapped.
 //   - In Set-Cookie, Path is mapped, and a Domain that names a member or the farm is dropped.
 //
-// A path is mapped if it starts with MemberPrefix and TargetPrefix. Anything else stays unchanged,
-// as does anything ambiguous, because a URL may contain untrusted input.
+// A path is mapped if it starts with MemberPrefix and TargetPrefix, unless it is public already
+// (see isPublicPath). Anything else stays unchanged, as does a URL that browsers may parse
+// differently, because it may contain untrusted input.
 
 // Mapper translates a member's URLs to those that the client knows.
 type Mapper struct {
 	Upstream      Upstream
 	RewritesPaths bool   // map paths, and hosts other than the upstream
+	AlwaysMaps    bool   // no path counts as public already
 	RequestURI    string // the member's path and query for a GET or HEAD; otherwise ""
 
 	PublicPrefix string // the route's path, without trailing slash
@@ -116,18 +118,50 @@ func (m *Mapper) mapPathOnly(s string) (mapped string, ok bool) {
 	if ok && strings.HasPrefix(mapped, "//") {
 		return m.ClientScheme + "://" + m.ClientHost + mapped, m.ClientHost != ""
 	}
-	return mapped, ok
+	return mapped, ok && mapped != s
 }
 
-// mapPath maps a path with its query and fragment. ok is false if it lacks the member's prefixes.
-func (m *Mapper) mapPath(s string) (mapped string, ok bool) { return m.mapPathUnder(m.MemberPrefix, s) }
-
-// mapPathUnder is like mapPath with base in place of MemberPrefix.
-func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
-	n := strings.IndexAny(s, "?#")
-	if n < 0 {
-		n = len(s)
+// mapPath maps a path with its query and fragment. ok is false if it has no public equivalent.
+func (m *Mapper) mapPath(s string) (mapped string, ok bool) {
+	if path := pathOf(s); m.isPublicPath(path) && !m.changesOnlyTrailingSlash(path) {
+		return s, true
 	}
+	return m.mapPathUnder(m.MemberPrefix, s)
+}
+
+// isPublicPath reports whether path is under PublicPrefix, as it is in the responses of an
+// application that is configured with its public URL. If path is under the member's prefixes too,
+// the longer prefix decides.
+func (m *Mapper) isPublicPath(path string) bool {
+	if m.AlwaysMaps || m.PublicPrefix == "" {
+		return false
+	}
+	if _, ok := m.cutPrefixes(m.MemberPrefix, path); ok &&
+		len(m.MemberPrefix)+len(m.TargetPrefix) >= len(m.PublicPrefix) {
+		return false
+	}
+	rest, ok := strings.CutPrefix(urlpath.Normalize(path), m.PublicPrefix)
+	return ok && (rest == "" || rest[0] == '/' || rest[0] == ';')
+}
+
+// changesOnlyTrailingSlash reports whether path is the path that the member received, with a
+// trailing slash added or removed. Such a redirect is in the member's terms, whatever its prefix.
+func (m *Mapper) changesOnlyTrailingSlash(path string) bool {
+	requested := pathOf(m.RequestURI)
+	return path == requested+"/" || path+"/" == requested
+}
+
+// pathOf removes the query and fragment.
+func pathOf(s string) string {
+	if n := strings.IndexAny(s, "?#"); n >= 0 {
+		return s[:n]
+	}
+	return s
+}
+
+// mapPathUnder replaces base and TargetPrefix with PublicPrefix. ok is false if s lacks them.
+func (m *Mapper) mapPathUnder(base, s string) (mapped string, ok bool) {
+	n := len(pathOf(s))
 	rest, ok := m.cutPrefixes(base, s[:n])
 	if !ok || urlpath.EscapesRoot(rest) {
 		return "", false
@@ -207,7 +241,7 @@ func (m *Mapper) mapCookie(s string) (mapped string, ok bool) {
 // mapCookiePath maps a cookie's path. The member's root becomes the public prefix without a
 // trailing slash, so that it matches with and without one.
 func (m *Mapper) mapCookiePath(s string) (mapped string, ok bool) {
-	if s == "" || s[0] != '/' || strings.IndexByte(m.PublicPrefix, ';') >= 0 {
+	if s == "" || s[0] != '/' || strings.IndexByte(m.PublicPrefix, ';') >= 0 || m.isPublicPath(s) {
 		return "", false
 	}
 	if s == "/" && m.MemberPrefix+m.TargetPrefix == "" && m.PublicPrefix != "" {

@@ -10,6 +10,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/urlpath"
 )
 
 // testMapping is of a route from /public to /app, that a client has asked for by https at www.example.com. The farm is reports,
@@ -123,6 +124,55 @@ func TestMappingURLs(t *testing.T) {
 	} {
 		tc.check(t, (*Mapper).mapURL)
 	}
+}
+
+func TestPublicPathsAreNotMappedAgain(t *testing.T) {
+	prefixes := func(public, target string) func(*Mapper) {
+		return func(m *Mapper) { m.PublicPrefix, m.TargetPrefix = public, target }
+	}
+	strips := prefixes("/git", "")
+	always := func(m *Mapper) { strips(m); m.AlwaysMaps = true }
+	requested := func(uri string) func(*Mapper) {
+		return func(m *Mapper) { strips(m); m.RequestURI = uri }
+	}
+	const site = "https://www.example.com"
+	for _, tc := range []mapCase{
+		{"a public path", "/git/home?a#b", "", strips},
+		{"the prefix itself", "/git", "", strips},
+		{"with a query", "/git?a", "", strips},
+		{"with a session parameter", "/git;jsessionid=1", "", strips},
+		{"another encoding", "/%7Ejoe/x", "", prefixes("/~joe", "")},
+		{"a longer segment", "/github", "/git/github", strips},
+		{"a part of the prefix", "/a/x", "/a/b/a/x", prefixes("/a/b", "")},
+		{"dot segments that leave the prefix", "/git/../x", "/git/git/../x", strips},
+		{"the client's host", site + "/git/home", site + "/git/home", strips},
+		{"the member's port", "http://www.example.com:8080/git/home", site + "/git/home", strips},
+		{"the member's address", "http://app01.intern:8080/git/home", site + "/git/home", strips},
+		{"another member", "https://app02.intern/git/home", site + "/git/home", strips},
+		{"a foreign host", "http://other.example/git/home", "", strips},
+		{"unrelated prefixes", "http://app01.intern:8080/public/x", site + "/public/x", nil},
+		{"a longer public prefix", "/a/b/x", "", prefixes("/a/b", "/a")},
+		{"a longer target", "/a/b/x", "/a/x", prefixes("/a", "/a/b")},
+		{"outside the longer target", "/a/x", "", prefixes("/a", "/a/b")},
+		{"a longer member path", "/git/v1/x", "/git/x", func(m *Mapper) { strips(m); m.MemberPrefix = "/git/v1" }},
+		{"an added slash", "/git/docs/?a", "/git/git/docs/?a", requested("/git/docs?a")},
+		{"a removed slash", "/git/docs", "/git/git/docs", requested("/git/docs/")},
+		{"an added slash and prefix", "/git/git/docs/", "", requested("/git/docs")},
+		{"the requested path, which would loop", "/git/", "", requested("/git/")},
+		{"always", "/git/home", "/git/git/home", always},
+	} {
+		tc.check(t, (*Mapper).mapURL)
+	}
+	for _, tc := range []mapCase{
+		{"a public path", "a=b; Path=/git", "", strips},
+		{"below it", "a=b; Path=/git/user/", "", strips},
+		{"with an internal domain", "a=b; Path=/git/; Domain=reports", "a=b; Path=/git/", strips},
+		{"a longer segment", "a=b; Path=/github", "a=b; Path=/git/github", strips},
+		{"always", "a=b; Path=/git", "a=b; Path=/git/git", always},
+	} {
+		tc.check(t, (*Mapper).mapCookie)
+	}
+	(&mapCase{"Refresh", "0; url=/git/home", "", strips}).check(t, (*Mapper).mapRefresh)
 }
 
 func TestMappingRefresh(t *testing.T) {
@@ -240,6 +290,7 @@ func encodePercents(s string) string {
 // Whatever a member sends, what is made of it is a valid value that leads to the client's own host, below the public path.
 func FuzzMapURL(f *testing.F) {
 	f.Add("http://reports/app/x")
+	f.Add("http://reports/%70ublic;a/x")
 	all := mappings()
 	f.Fuzz(func(t *testing.T, s string) {
 		if !h1.ValidValue([]byte(s)) {
@@ -263,7 +314,8 @@ func FuzzMapURL(f *testing.F) {
 				!strings.EqualFold(stripDefaultPort(u.Scheme, u.Host), stripDefaultPort(m.ClientScheme, m.Upstream.Host)) {
 				t.Errorf("%q is mapped to %q, at %q", s, got, u.Host)
 			}
-			if rest, is := strings.CutPrefix(u.EscapedPath(), m.PublicPrefix); !is || rest != "" && rest[0] != '/' {
+			if rest, is := strings.CutPrefix(urlpath.Normalize(u.EscapedPath()), m.PublicPrefix); !is ||
+				rest != "" && rest[0] != '/' && rest[0] != ';' {
 				t.Errorf("%q is mapped to %q, which leads to %q", s, got, u.EscapedPath())
 			}
 		}
