@@ -82,6 +82,7 @@ var routeSettings = []routeSetting{
 
 	{key: "request_headers", percent: 7, values: []string{`{ X-User = "{user}", X-Gone = "" }`}},
 	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
+	{key: "rewrite_location", percent: 5, values: []string{"true", "false", `"always"`}},
 	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},
 	{key: "response_head", percent: 5, values: quoted("10m")},
 	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},

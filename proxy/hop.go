@@ -19,6 +19,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
@@ -134,13 +135,17 @@ func (x *exchange) writeTimeout() time.Duration {
 // appendRouteLimits appends hop.HeaderTerms if the route has limits. hopValue is that of
 // Backhand-Hop.
 func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
-	if x.routeLimits == (hop.RouteLimits{}) {
+	keepsLocation := rewrite.LocationFor(x.rules) == rewrite.LocationOff
+	if x.routeLimits == (hop.RouteLimits{}) && !keepsLocation {
 		return b
 	}
 	b = append(b, hop.HeaderTerms+": "...)
 	from := len(b)
 	b = append(strconv.AppendInt(b, x.routeLimits.MaxBody, 10), ',')
 	b = strconv.AppendInt(b, x.routeLimits.ResponseHeaderTimeout.Milliseconds(), 10)
+	if keepsLocation {
+		b = append(b, ","+hop.TermKeepLocation...)
+	}
 	if x.h.cfg.Proof != nil {
 		c := x.newClaim(false, x.h.cfg.Self)
 		c.Hop, c.Limit = hopValue, b[from:] // a load limit has no comma, so signatures differ

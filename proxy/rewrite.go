@@ -8,6 +8,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlmap"
 	"backhand/proxy/internal/urlpath"
@@ -72,6 +73,10 @@ func (x *exchange) rewriteResponseURLs() {
 		x.at.fallbackURL != nil {
 		return
 	}
+	mode := rewrite.LocationFor(x.rules)
+	if mode == rewrite.LocationOff || x.routeLimits.KeepLocation {
+		return
+	}
 	var m *urlmap.Mapper
 	for i := range x.res.Fields {
 		f := &x.res.Fields[i]
@@ -81,6 +86,7 @@ func (x *exchange) rewriteResponseURLs() {
 		}
 		if m == nil {
 			m = x.newURLMapper(rewrites)
+			m.AlwaysMaps = mode == rewrite.LocationAlways
 		}
 		if value, ok := by(m, headers.UnsafeString(f.Value)); ok {
 			f.Value = []byte(value)

@@ -87,6 +87,15 @@ var ruleKinds = []ruleKind{
 		}
 		return rewrite.Prefix{From: r.prefix, To: r.To}, r.To != ""
 	}},
+	{"rewrite_location", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		mode := rewrite.Location(r.RewriteLocation)
+		switch mode {
+		case "", rewrite.LocationAuto, rewrite.LocationOff, rewrite.LocationAlways:
+		default:
+			r.errs = append(r.errs, fmt.Errorf("rewrite_location is %q, want true, false or always", mode))
+		}
+		return mode, mode != ""
+	}},
 	{"response_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Response(r.headerRules(r.ResponseFields, true)), len(r.ResponseFields) > 0
 	}},

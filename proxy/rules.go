@@ -39,6 +39,11 @@ type Rules struct {
 
 	RequestFields, ResponseFields []Field
 	Responses                     *ResponseRules // may be nil
+
+	// RewriteLocation controls how URLs and cookies in members' response headers are rewritten for
+	// the client: "false" disables it, "true" keeps paths that already begin with the route's path,
+	// and "always" rewrites those too. "": inherit, or else "true".
+	RewriteLocation string
 }
 
 // Field is a rule that sets, adds or removes a request or response header.

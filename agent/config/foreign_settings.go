@@ -135,6 +135,10 @@ var foreignSettings = []struct{ keys, instead string }{
 	{"client_ip_header client_ip_headers remote_ip_header", "set real_ip_header in [proxy]"},
 	{"http2_max_concurrent_streams max_concurrent_streams", "set max_streams in [proxy]"},
 	{"proxy_buffering proxy_request_buffering http_buffer_request", "set buffer in the [[route]]"},
+	{
+		"proxy_redirect proxy_cookie_path proxy_pass_reverse",
+		"Location and cookies are rewritten by default; see rewrite_location in the [[route]]",
+	},
 	{"accept_proxy", "set proxy_protocol in the [[listen]]"},
 	{
 		"websocket websockets http2 preserve_host proxy_preserve_host pass_host_header",

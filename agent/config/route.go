@@ -438,7 +438,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location"} {
 		if s.Has(key) && r.respondsDirectly() {
 			p.Odd(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
@@ -556,7 +556,7 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
-	"compress_min_size", "forward_auth",
+	"compress_min_size", "forward_auth", "rewrite_location",
 }
 
 // readRules reads a route's access rules, limits and header edits.
@@ -567,6 +567,7 @@ func (p *parser) readRules(s *section) proxy.Rules {
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
 		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
 		Responses: p.readResponseRules(s), ForwardAuth: p.readForwardAuth(s),
+		RewriteLocation: s.Enum("rewrite_location", "", "true", "false", "always"),
 	}
 	var allowOK, denyOK bool
 	r.Allow, allowOK = p.readClientNetworks(s, "allow")

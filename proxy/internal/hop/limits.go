@@ -11,22 +11,29 @@ import (
 
 // HeaderTerms carries the route's limits as "<bytes>,<milliseconds> <signature>", because no route
 // applies behind a hop. It has its own signature, since older agents verify the hop without it.
-// They drop it, like all Backhand-* headers, and use their own limits.
+// They drop it, like all Backhand-* headers, and use their own limits. TermKeepLocation may follow
+// the milliseconds, after a comma.
 const HeaderTerms = "Backhand-Terms"
+
+// TermKeepLocation tells the member's agent not to rewrite URLs in response headers.
+const TermKeepLocation = "keep-location"
 
 // RouteLimits are the limits that a route overrides. Zero values mean no override.
 type RouteLimits struct {
 	MaxBody               int64
 	ResponseHeaderTimeout time.Duration
+	KeepLocation          bool // the route has rewrite_location = false
 }
 
-// ParseRouteLimits parses "<bytes>,<milliseconds>". It ignores further values from later versions.
+// ParseRouteLimits parses HeaderTerms without its signature. It ignores unknown trailing values.
 func ParseRouteLimits(value string) (RouteLimits, bool) {
 	body, rest, _ := strings.Cut(value, ",")
-	head, _, _ := strings.Cut(rest, ",")
+	head, rest, _ := strings.Cut(rest, ",")
+	location, _, _ := strings.Cut(rest, ",")
 	bytes, errBody := strconv.ParseInt(body, 10, 64)
 	ms, errHead := strconv.ParseUint(head, 10, 40)
-	return RouteLimits{bytes, time.Duration(ms) * time.Millisecond}, errBody == nil && errHead == nil
+	limits := RouteLimits{bytes, time.Duration(ms) * time.Millisecond, location == TermKeepLocation}
+	return limits, errBody == nil && errHead == nil
 }
 
 // The allowance for the headers that an agent and its rules add to a message within the limits.
