@@ -291,8 +291,8 @@ func (a *apacheConverter) farmForURL(url string, pass *directive) (_ *farm, host
 	if isUnix {
 		url = inner
 	}
-	scheme, host, path, ok := splitURL(url)
-	if scheme = strings.Replace(scheme, "ws", "http", 1); scheme == "https" {
+	scheme, host, path, ok := splitURL(withHTTPScheme(url))
+	if scheme == "https" {
 		pass.addNote(Approximated, reasonAlwaysVerified)
 	}
 	switch {
@@ -307,6 +307,14 @@ func (a *apacheConverter) farmForURL(url string, pass *directive) (_ *farm, host
 		return &farm{name: host}, "", path
 	}
 	return a.singleServerFarm(scheme+"://"+host, pass), host, path
+}
+
+// withHTTPScheme replaces the schemes ws and wss, because every member accepts WebSockets.
+func withHTTPScheme(url string) string {
+	if scheme, rest, _ := strings.Cut(url, "://"); strings.EqualFold(scheme, "ws") || strings.EqualFold(scheme, "wss") {
+		return "http" + scheme[len("ws"):] + "://" + rest
+	}
+	return url
 }
 
 func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
@@ -325,7 +333,7 @@ func (a *apacheConverter) balancerFarm(name string, pass *directive) *farm {
 			d.addNote(Approximated, "this server is omitted")
 			continue
 		}
-		a.addMember(f, d.optionValue("route"), d.arg(0), d.optionValue("loadfactor"), strings.ContainsAny(status, "HR") && status[0] != '-', d)
+		a.addMember(f, d.optionValue("route"), withHTTPScheme(d.arg(0)), d.optionValue("loadfactor"), strings.ContainsAny(status, "HR") && status[0] != '-', d)
 		if method := d.optionValue("hcmethod"); strings.EqualFold(method, "tcp") {
 			f.set("check", `"tcp"`, d)
 		} else if method != "" {

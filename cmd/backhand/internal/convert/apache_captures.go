@@ -54,24 +54,81 @@ func (a *apacheConverter) redirectMatchTarget(d *directive) captureTarget {
 	return t
 }
 
-var urlWithPath = regexp.MustCompile(`^(\w+://[^/{?]+)(/.*)$`)
+var (
+	urlWithPath    = regexp.MustCompile(`^(\w+://[^/{?]+)(/.*|\{path.*)$`)
+	wholePathGroup = regexp.MustCompile(`^\^\([^()|]*[^\\]\.\*\)$`)
+)
 
-// proxyRewriteRules converts a RewriteRule with the flag P, unless a section could apply to it.
+// proxyRewriteRules converts a RewriteRule with the flag P, or returns nil.
 func (a *apacheConverter) proxyRewriteRules(r *rule, t captureTarget, d *directive) []*rule {
 	m := urlWithPath.FindStringSubmatch(t.url)
 	isOther := func(e *directive) bool { return !e.matches("<proxy balancermember proxyset") }
-	if m == nil || t.path == "" ||
-		slices.ContainsFunc(a.server.findAll("<location* <proxy* <if <else*"), func(e *directive) bool { return e.containsFunc(isOther) }) {
+	if m == nil || t.path == "" {
 		return nil
+	}
+	t.url = m[2]
+	if slices.ContainsFunc(a.server.findAll("<location* <proxy* <if <else*"), func(e *directive) bool { return e.containsFunc(isOther) }) {
+		return a.proxyPassLikeRules(r, t, m[1], d)
 	}
 	f, host, _ := a.farmForURL(m[1], d)
 	if f == nil {
 		return nil
 	}
-	t.url, r.scope = m[2], a.server
+	r.scope = a.server
 	rules := r.rewriteWithCaptures(t, f, d)
 	for _, r := range rules {
 		a.convertProxySettings(r, a.server, d, host)
 	}
 	return rules
+}
+
+// proxyPassLikeRules converts a RewriteRule with the flag P in a site with sections. If it keeps
+// the path or replaces a prefix, it is a ProxyPass to origin for the requests of r. Otherwise the
+// result is nil.
+func (a *apacheConverter) proxyPassLikeRules(r *rule, t captureTarget, origin string, d *directive) (rules []*rule) {
+	pattern, ignoresCase := strings.CutPrefix(t.path, "(?i)")
+	with := strings.Replace(t.url, "{path.1}", "$1", 1)
+	old, to, _ := parsePrefixRewrite(pattern, with)
+	m, isPrefix := r.match, isExactPrefixRewrite(pattern, with) && !strings.Contains(with, "{")
+	switch {
+	case !t.keepsQuery:
+		return nil
+	case isPrefix && (len(old) <= 1 || !ignoresCase):
+		if old == "" {
+			old, to = "/", to+"/"
+		}
+	case with == "{path}", !ignoresCase && keepsPath(pattern, with):
+		when, _ := regexpCondition("path", t.path, false)
+		old, to, m = "/", "/", m.and(when)
+	default:
+		return nil
+	}
+	target := proxyTarget{proxyPass: d, prefix: old, url: origin + to, path: to}
+	if target.farm, target.host, _ = a.farmForURL(origin, d); target.farm == nil {
+		return nil
+	}
+	points := []string{old}
+	for _, s := range a.indexedSections() {
+		if coversPath(old, s.path) {
+			points = append(points, s.path)
+		}
+	}
+	for _, m.path = range longestFirst(points) {
+		rules = append(rules, a.rulesAt(m, target)...)
+	}
+	for _, found := range rules {
+		found.sources = slices.Concat(r.sources, found.sources)
+	}
+	return rules
+}
+
+// keepsPath reports whether a rewrite is like ^/socket\.io(.*) to /socket.io$1, or ^(/a/.*) to $1.
+func keepsPath(pattern, with string) bool {
+	prefix, ok := strings.CutSuffix(with, "$1")
+	pattern = strings.TrimSuffix(pattern, "$")
+	if with == "$1" {
+		return wholePathGroup.MatchString(pattern)
+	}
+	return ok && (pattern == "^"+prefix+"(.*)" || pattern == "^"+regexp.QuoteMeta(prefix)+"(.*)") &&
+		!strings.ContainsAny(prefix, "?{$(|")
 }

@@ -177,7 +177,7 @@ func parseRewriteFlags(d *directive) map[string]string {
 	return flags
 }
 
-// rewriteRules converts RedirectMatch and each RewriteRule that redirects or denies requests.
+// rewriteRules converts RedirectMatch and each RewriteRule that redirects, denies or proxies.
 func (a *apacheConverter) rewriteRules() (rules []*rule) {
 	rest := matchAll
 	var conditions, passed []*directive
@@ -239,8 +239,6 @@ func (a *apacheConverter) rewriteRules() (rules []*rule) {
 			d.setDefaultNote(NotNeeded, "no later rule is converted")
 		case url == "-" && status == "":
 			d.setDefaultNote(NotConverted, "its conditions or flags have no equivalent: later rules apply regardless")
-		case flags["p"] != "" && (strings.HasPrefix(url, "ws://") || strings.HasPrefix(url, "wss://")):
-			d.setDefaultNote(NotConverted, "WebSocket requests follow the same routes as other requests")
 		default:
 			var found []*rule
 			if ok && flags["p"] != "" {

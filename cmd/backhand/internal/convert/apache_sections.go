@@ -29,11 +29,10 @@ const maxCombinations = 200
 // pathRules returns a rule for each path named by a section, ProxyPass or Redirect, longest path
 // first. Each is preceded by the rules for the pattern sections that can match under that path.
 func (a *apacheConverter) pathRules() (rules []*rule) {
-	a.readSections()
 	points := []string{"/"}
-	a.sectionsAt, a.redirectsAt = map[string][]int{}, map[string][]*directive{}
-	for i, s := range a.sections {
-		points, a.sectionsAt[s.path] = append(points, s.path), append(a.sectionsAt[s.path], i)
+	a.redirectsAt = map[string][]*directive{}
+	for _, s := range a.indexedSections() {
+		points = append(points, s.path)
 	}
 	for _, d := range a.server.findAll("proxypass " + redirectDirectives) {
 		if _, old, _ := parseRedirect(d); strings.HasPrefix(old, "/") {
@@ -44,19 +43,40 @@ func (a *apacheConverter) pathRules() (rules []*rule) {
 		}
 	}
 	defer a.markUnusedProxySections()
-	slices.SortFunc(points, func(p, q string) int { return cmp.Or(len(q)-len(p), strings.Compare(p, q)) })
-	for _, p := range slices.Compact(points) {
-		t := a.proxyTargetFor(p)
-		sections := slices.DeleteFunc(a.sectionsCovering(p), func(s apacheSection) bool {
-			return t.farm != nil && s.mergeRank != rankLocation
-		})
-		if t.farm != nil {
-			sections = append(a.proxySections(t), sections...)
-		}
-		a.combinationsLeft = maxCombinations
-		rules = append(rules, a.combineSections(match{path: p}, t, sections, len(sections))...)
+	for _, p := range longestFirst(points) {
+		rules = append(rules, a.rulesAt(match{path: p}, a.proxyTargetFor(p))...)
 	}
 	return rules
+}
+
+// indexedSections returns a.sections. The first call reads them and fills in a.sectionsAt.
+func (a *apacheConverter) indexedSections() []apacheSection {
+	if a.sectionsAt == nil {
+		a.readSections()
+		a.sectionsAt = map[string][]int{}
+		for i, s := range a.sections {
+			a.sectionsAt[s.path] = append(a.sectionsAt[s.path], i)
+		}
+	}
+	return a.sections
+}
+
+// longestFirst sorts paths and removes duplicates.
+func longestFirst(paths []string) []string {
+	slices.SortFunc(paths, func(p, q string) int { return cmp.Or(len(q)-len(p), strings.Compare(p, q)) })
+	return slices.Compact(paths)
+}
+
+// rulesAt returns the rules for the requests of m that no section with a longer path covers.
+func (a *apacheConverter) rulesAt(m match, t proxyTarget) []*rule {
+	sections := slices.DeleteFunc(a.sectionsCovering(m.path), func(s apacheSection) bool {
+		return t.farm != nil && s.mergeRank != rankLocation
+	})
+	if t.farm != nil {
+		sections = append(a.proxySections(t), sections...)
+	}
+	a.combinationsLeft = maxCombinations
+	return a.combineSections(m, t, sections, len(sections))
 }
 
 // coveringPrefixes returns the paths that cover path; see coversPath.

@@ -2,7 +2,9 @@ package convert
 
 import (
 	"regexp"
+	"regexp/syntax"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -83,16 +85,66 @@ func (r *rule) redirectWithCaptures(t captureTarget, status string, d *directive
 	return []*rule{r}
 }
 
-// rewriteWithCaptures returns a copy of r that sends the path t to a farm, or no rule.
+var (
+	leadingPathGroup = regexp.MustCompile(`^\{path\.(\w+)\}`)
+	// restOfPath matches patterns such as ^/api(.*)$, whose group takes all that follows a prefix.
+	restOfPath = regexp.MustCompile(`^(?:(?:\(\?i\))?\^?|\^((?:/[\w-]+)+))\((?:/\??)?\.[*+]\)\??\$?$`)
+)
+
+// absoluteUnder returns a prefix of request paths for which the target begins with a slash, or "".
+func (t captureTarget) absoluteUnder() string {
+	group := leadingPathGroup.FindStringSubmatch(t.url)
+	switch rest := restOfPath.FindStringSubmatch(t.path); {
+	case strings.HasPrefix(t.url, "/"), strings.HasPrefix(t.url, "{path}"), strings.HasPrefix(t.url, "{uri}"):
+		return "/"
+	case group == nil:
+	case groupBeginsWithSlash(t.path, group[1]):
+		return "/"
+	case rest != nil && group[1] == "1":
+		return rest[1] + "/"
+	}
+	return ""
+}
+
+// groupBeginsWithSlash reports whether a group, given by number or name, begins with a slash in
+// every match of pattern.
+func groupBeginsWithSlash(pattern, group string) bool {
+	tree, err := syntax.Parse("(?:"+pattern+")$", syntax.Perl) // always a concatenation
+	if err != nil {
+		return false
+	}
+	for _, part := range tree.Sub {
+		if part.Op == syntax.OpCapture && (part.Name == group || strconv.Itoa(part.Cap) == group) {
+			if re, err := regexp.Compile(part.String()); err == nil {
+				prefix, _ := re.LiteralPrefix()
+				return strings.HasPrefix(prefix, "/")
+			}
+		}
+	}
+	return false
+}
+
+// rewriteWithCaptures returns a copy of r that sends the path t to a farm, or no rule. A second
+// rule denies any requests for which the source would send a path without a leading slash.
 func (r *rule) rewriteWithCaptures(t captureTarget, f *farm, from ...*directive) []*rule {
-	r, path := r.withCaptures(t, from[0])
-	if r == nil || !strings.HasPrefix(path, "/") {
+	prefix := t.absoluteUnder()
+	all, path := r.withCaptures(t, from[0])
+	if all == nil || prefix == "" {
 		return nil
 	}
+	rules := []*rule{all}
+	if prefix != "/" && !strings.HasPrefix(r.prefix(), prefix) {
+		valid, _ := r.clone(r.and("path startsWith "+strconv.Quote(prefix))).withCaptures(t, from[0])
+		all.deny(from[0])
+		from[0].addNote(Approximated, "paths that it would leave without a leading slash get 403")
+		rules = []*rule{valid, all}
+	}
+	// The agent merges the slash with a capture's own.
+	r, path = rules[0], "/"+strings.TrimPrefix(path, "/")
 	r.entries = slices.Concat([]*tableEntry{{"to", tomlString("http://" + f.name + path), false, from}}, f.chain, r.entries)
 	// The source applies only the access rules that r already has.
 	r.set("inherit", "false")
-	return []*rule{r}
+	return rules
 }
 
 // hasConjunct reports whether part is the whole condition, or its first or last conjunct.

@@ -83,7 +83,7 @@ func (g generator) request() string {
 		g.pick("", "", "/", "/", "x", "/x", "/x.php", "/X.PHP", "/.git/x", "/x?q=1")
 	return fmt.Sprint(g.pick("GET", "GET", "POST"), " ",
 		g.pick("one.test", "two.test", "x.two.test", "www.other", "unknown"), " /",
-		strings.TrimPrefix(path, "/"), " ", g.pick("curl", "curl", "curl", "BadBot", "a,BadBot"))
+		strings.TrimPrefix(path, "/"), " ", g.pick("curl", "curl", "websocket", "BadBot", "a,BadBot"))
 }
 
 func (g generator) nginx() string {
@@ -155,7 +155,11 @@ func (g generator) nginxContent(prefix string, exact bool) string {
 	case n == 3 && exact && !strings.HasSuffix(prefix, "/"):
 		return text + pass + "/v/;\n"
 	case n == 4:
-		return text + "rewrite ^" + g.pick("/a/", "/a/b/", "/") + "(.*)$ " + g.replacement("/") + "$1 break;\n" + pass + ";\n"
+		old, to := g.pick("/a/", "/a/b/", "/"), g.replacement("/")
+		if old != "/" && to == "/" { // the same, with the slash in the capture
+			return text + "rewrite ^" + strings.TrimSuffix(old, "/") + "(/.*)$ $1 break;\n" + pass + ";\n"
+		}
+		return text + "rewrite ^" + old + "(.*)$ " + to + "$1 break;\n" + pass + ";\n"
 	case n == 5:
 		return text + pass + g.pick("", "/v") + "$request_uri;\n"
 	}
@@ -169,7 +173,7 @@ func (g generator) apache() string {
 		text += "<VirtualHost *:" + strings.Join(g.ports(i), " *:") + ">\nServerName " +
 			g.pick("one.test", "two.test", "three.test") + "\n" +
 			g.maybe(2, "ServerAlias "+g.pick("*.two.test", "*.test", "www.*")+"\n") +
-			"RewriteEngine On\n" + g.repeat(1, g.apacheRewrite)
+			"RewriteEngine On\n" + g.repeat(1, g.apacheRewrite) + g.maybe(4, g.apacheWebSocketRewrite())
 		text += g.repeat(3, func() string {
 			p := g.prefix()
 			if g.IntN(6) == 0 {
@@ -188,6 +192,13 @@ func (g generator) apacheRewrite() string {
 		g.maybe(4, "RewriteRule ^/a/b - [L]\n") + g.pick("", "RewriteCond %{HTTP_USER_AGENT} ^badbot [NC]\n",
 		"RewriteCond %{REMOTE_ADDR} !=10.58.4.2\n", "RewriteCond %{REQUEST_METHOD} POST [OR]\nRewriteCond %{QUERY_STRING} q=\n") +
 		"RewriteRule " + g.pick(g.pattern()+" - [F]", g.pattern()+" - [G]", "^/b/(.*)$ http://new.test/n/$1 [R=301,L]") + "\n"
+}
+
+func (g generator) apacheWebSocketRewrite() string {
+	rule := g.pick("^/(.*) URL/$1", "^/?(.*) URL/v/$1", "^/a/(.*)$ URL/$1", "^/a(.*) URL/a$1", "^(.*)$ URL$1",
+		"^(/b/.*)$ URL$1", "/b URL%{REQUEST_URI}")
+	return "RewriteCond %{HTTP:Upgrade} =websocket [NC]\nRewriteRule " +
+		strings.Replace(rule, "URL", "ws://"+g.backend(), 1) + " [P,L]\n"
 }
 
 func (g generator) apacheSection() string {
@@ -216,7 +227,8 @@ func (g generator) haproxy() string {
 		g.maybe(4, "redirect prefix http://new.test code 301"+g.haproxyCondition()) +
 		g.maybe(4, "option forwardfor header X-Note\n") + "default_backend b0\n"
 	for i := range 3 {
-		text += fmt.Sprint("backend b", i, "\n", g.haproxyACLs(), g.maybe(2, g.haproxyRules()), "server s ", g.backend(), "\n")
+		text += fmt.Sprint("backend b", i, "\n", g.haproxyACLs(), g.maybe(2, g.haproxyRules()), "server ",
+			g.pick("s", "app:1", "app01.production.eu-west-1.example.com"), " ", g.backend(), "\n")
 	}
 	return text
 }

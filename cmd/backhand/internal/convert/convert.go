@@ -122,6 +122,7 @@ type converter struct {
 	tables            []*table
 	firstTables       map[string]*table // by header
 	farmNames         map[string]bool
+	memberNames       map[string]bool
 	sites             []*site
 	farms             map[string]*farm
 	listeners         map[netip.AddrPort]*table
@@ -136,7 +137,7 @@ func Convert(file string, text []byte, opt Options) (*Result, error) {
 
 func (c *converter) run(file string, text []byte) (_ *Result, err error) {
 	c.farms, c.listeners = map[string]*farm{}, map[netip.AddrPort]*table{}
-	c.firstTables, c.farmNames = map[string]*table{}, map[string]bool{}
+	c.firstTables, c.farmNames, c.memberNames = map[string]*table{}, map[string]bool{}, map[string]bool{}
 	if c.baseDir, err = filepath.Abs(filepath.Dir(file)); err != nil {
 		return nil, err
 	}

@@ -110,6 +110,13 @@ var meanings = []struct{ what, text, want string }{
 	{"an exact path can become a file", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/index.html"...path_regex = "^/$"`},
 	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
 	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
+	{"proxy_redirect off is inherited", server("proxy_redirect off; location /a/ { proxy_pass http://10.0.0.1/; }"), `to = "http://at-10-0-0-1/"...rewrite_location = false`},
+	{"and overridden", server("proxy_redirect off; location / { proxy_redirect default; proxy_pass http://10.0.0.1; }"), "proxy_redirect off -- another directive overrides it"},
+	{"$host has no port", proxied("proxy_set_header Host $host; proxy_set_header X-Forwarded-Host $host;"), `"Host" = "{host}"..."X-Forwarded-Host" = "{host}"`},
+	{"a capture may lack its slash", server("location /a { rewrite ^/a(.*)$ $1 break; proxy_pass http://10.0.0.1; }"), `path startsWith "/a/"...to = "http://at-10-0-0-1/{path.1}"...answer = 403...without a leading slash`},
+	{"a server's rewrite begins with a capture", server("rewrite ^/a(/.*)$ $1 last; location / { proxy_pass http://10.0.0.1; }"), `to = "http://at-10-0-0-1/{path.1}"`},
+	{"a WebSocket balancer", passed("<Proxy balancer://b>\nBalancerMember wss://10.0.0.2\n</Proxy>\nRewriteEngine on\nRewriteRule ^/ws/(.*) balancer://b/$1 [P]"), `url = "https://10.0.0.2"...to = "http://b/{path.1}"`},
+	{"WebSockets keep the rules of sections", passed("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://10.0.0.2/$1 [P]\n<Location /a>\nRequire ip 10.1\n</Location>"), `path = "/a" when = 'header("Upgrade") matches ` + "`websocket`' farm = \"at-10-0-0-2\"...allow = "},
 	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},
 	{"TCP is not carried", "listen db\nbind :5432", "bind :5432 -- only mode http"},
 }
@@ -122,6 +129,30 @@ func TestDirectiveConversion(t *testing.T) {
 		} else if !regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(c.want), `\.\.\.`, ".*")).MatchString(strings.Join(strings.Fields(r.TOML), " ")) {
 			t.Errorf("%s: want %s in\n%s", c.what, c.want, r.TOML)
 		}
+	}
+}
+
+func TestEveryServerGetsAValidUniqueName(t *testing.T) {
+	long := strings.Repeat("x", 40)
+	backends := []string{"a", "a-b", long + "1", long + "2"}
+	servers := []string{"b-c", "c", "c:1", "c-1", "app01.example.com", long + "1", long + "2"}
+	text := "defaults\nmode http\n"
+	for i, backend := range backends {
+		text += fmt.Sprintf("listen %s\nbind :%d\n", backend, 80+i)
+		for j, name := range servers {
+			text += fmt.Sprintf("server %s 10.0.0.%d:80\nserver %[1]s_ 10.0.1.%[2]d:80 backup\n", name, 1+j)
+		}
+	}
+	r, err := alone("f", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	names := map[string]bool{}
+	for _, m := range regexp.MustCompile(`\{ name = "(.*?)"`).FindAllStringSubmatch(r.TOML, -1) {
+		names[m[1]] = true
+	}
+	if want := 2 * len(backends) * len(servers); len(names) != want || !names["a-app01.example.com"] {
+		t.Errorf("got %d distinct members, want %d, in\n%s", len(names), want, r.TOML)
 	}
 }
 

@@ -33,7 +33,7 @@ func programCommand(program, dir string) []string {
 	}
 	command := []string{"apache2", "-X", "-d", dir, "-C", "User nobody", "-C", "Group nogroup", "-C", "DefaultRuntimeDir " + dir}
 	for module := range strings.FieldsSeq("mpm_event authz_core authz_host access_compat alias headers " +
-		"rewrite proxy proxy_http proxy_balancer slotmem_shm lbmethod_byrequests") {
+		"rewrite proxy proxy_http proxy_wstunnel proxy_balancer slotmem_shm lbmethod_byrequests") {
 		command = append(command, "-C", fmt.Sprintf("LoadModule %s_module /usr/lib/apache2/modules/mod_%[1]s.so", module))
 	}
 	return append(command, "-f")

@@ -30,6 +30,7 @@ func (c *converter) convertResponseRules(top *directive) {
 			c.convertHAProxyErrorPages(r, top)
 		}
 		if proxied {
+			c.extendOutagePage(r)
 			c.convertCompression(r)
 		}
 	}
@@ -75,6 +76,39 @@ func (r *rule) interceptErrors(d *directive) {
 			r.set("intercept_errors", "true", d)
 		}
 	}
+}
+
+// extendOutagePage makes the source's page for unreachable servers cover the agent's statuses for
+// them: 502 if they refuse connections, 504 if connecting times out, and 503 if none is eligible.
+func (c *converter) extendOutagePage(r *rule) {
+	if c.Format == "nginx" { // it responds with 502 if no server is eligible
+		if page := r.errorPage("502"); page != nil && r.errorPage("503") == nil && r.get("intercept_errors") == "" {
+			r.set("error_pages.503", page.value, page.sources...)
+		}
+		return
+	}
+	page := r.errorPage("503") // Apache's and HAProxy's status in all three cases
+	if page == nil {
+		return
+	}
+	if old := r.errorPage("502"); old != nil && old.value != page.value {
+		old.sources[0].addNote(Approximated, "proxied requests get the page for 503 instead, because "+
+			"the agent responds with 502 while a server is stopped")
+		r.removeErrorPage("502")
+	}
+	r.set("error_pages.502", page.value, page.sources...)
+	if r.errorPage("504") == nil {
+		r.set("error_pages.504", page.value, page.sources...)
+	}
+	page.sources[0].addNote(Approximated, "if no server accepts the connection, the page has status 502 or 504")
+}
+
+// errorPage returns the rule's page for a status, or nil.
+func (r *rule) errorPage(status string) *tableEntry {
+	if i := slices.IndexFunc(r.entries, func(e *tableEntry) bool { return e.key == "error_pages."+status }); i >= 0 {
+		return r.entries[i]
+	}
+	return nil
 }
 
 // pageURL is a URL path in an nginx server block. Its file is looked up once for all locations.

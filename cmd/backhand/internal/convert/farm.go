@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"backhand/gossip/node"
 )
 
 // farm is a [[farm]] table (backend pool) and the chain for the routes that use it.
@@ -20,7 +22,10 @@ type farm struct {
 // localFarmKey is the key in converter.farms for the web server on this host.
 const localFarmKey = "\x00"
 
-var invalidNameChars = regexp.MustCompile(`[^\w-]+`)
+var (
+	invalidNameChars       = regexp.MustCompile(`[^\w-]+`)
+	invalidMemberNameChars = regexp.MustCompile(`[^\w.-]+`)
+)
 
 func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm, isNew bool) {
 	if f := c.farms[key]; f != nil {
@@ -37,7 +42,7 @@ func (c *converter) getOrAddFarm(key, name string, from ...*directive) (_ *farm,
 	return f, true
 }
 
-// addMember adds a server to f or its backup. Member names are global, so they get f's as a prefix.
+// addMember adds a server to f or its backup. name may be empty.
 func (c *converter) addMember(f *farm, name, url, weight string, isBackup bool, d *directive) {
 	if isBackup {
 		f.backup, _ = c.getOrAddFarm("spare "+f.name, f.name+"-backup")
@@ -50,11 +55,28 @@ func (c *converter) addMember(f *farm, name, url, weight string, isBackup bool, 
 			n++
 		}
 	}
-	text := fmt.Sprintf("name = %s, url = %s", tomlString(f.name+"-"+cmp.Or(name, fmt.Sprint(n))), tomlString(url))
+	text := fmt.Sprintf("name = %s, url = %s", tomlString(c.newMemberName(f, cmp.Or(name, fmt.Sprint(n)))), tomlString(url))
 	if weight != "" {
 		text += ", weight = " + tomlNumber(weight)
 	}
 	f.addToList("member", "{ "+text+" }", d)
+}
+
+// newMemberName returns a valid, unused name for a server of f. Member names are global, so they
+// begin with as much of the farm's name as fits.
+func (c *converter) newMemberName(f *farm, server string) string {
+	server = invalidMemberNameChars.ReplaceAllString(server, "-")
+	base := server
+	if room := node.MaxFarm - len("-"+server); room > 0 {
+		base = fmt.Sprintf("%.*s-%s", room, f.name, server)
+	}
+	for i, suffix := 2, ""; ; i++ {
+		if name := fmt.Sprintf("%.*s%s", node.MaxFarm-len(suffix), base, suffix); !c.memberNames[name] {
+			c.memberNames[name] = true
+			return name
+		}
+		suffix = fmt.Sprint("-", i)
+	}
 }
 
 func (c *converter) singleServerFarm(address string, d *directive) *farm {

@@ -23,6 +23,9 @@ func echo(t *testing.T, h *lab.Host, port int) {
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("X-Echo", fmt.Sprint(port, " ", r.Host, r.RequestURI, " ", r.Header.Get("X-Note")))
+		if strings.HasSuffix(r.URL.Path, "/moved") {
+			w.Header().Set("Location", r.URL.Query().Get("to"))
+		}
 	})}
 	go s.Serve(ln)
 	t.Cleanup(func() { s.Close() })
@@ -40,18 +43,30 @@ func runConverted(t *testing.T, h *lab.Host, program, file string) {
 	t.Cleanup(func() { _ = p.Signal(syscall.SIGKILL) })
 }
 
+const outagePage = "back soon"
+
 // ask returns what of an answer must not change. The request is "METHOD HOST TARGET USER-AGENT".
+// The user agent "websocket" asks for an upgrade.
 func ask(client *http.Client, address, request string) string {
 	words := strings.Fields(request)
 	req, _ := http.NewRequest(words[0], "http://"+address+words[2], nil)
 	req.Host, req.Header["User-Agent"] = words[1], words[3:]
+	if req.UserAgent() == "websocket" {
+		req.Header.Set("Connection", "Upgrade")
+		req.Header.Set("Upgrade", "websocket")
+		req.Header.Set("Sec-WebSocket-Key", "AAAAAAAAAAAAAAAAAAAAAA==")
+	}
 	res, err := client.Do(req)
 	if err != nil {
 		return err.Error()
 	}
+	body, _ := io.ReadAll(res.Body)
 	res.Body.Close()
 	if got := res.Header.Get("X-Echo"); got != "" {
-		return fmt.Sprint(res.StatusCode, " ", got, " ", res.Header.Get("X-Site"))
+		return fmt.Sprint(res.StatusCode, " ", got, " ", res.Header.Get("X-Site"), res.Header.Get("Location"))
+	}
+	if string(body) == outagePage && res.StatusCode >= 502 && res.StatusCode <= 504 {
+		return outagePage // convert reports that the status may differ
 	}
 	return fmt.Sprint(res.StatusCode, " ", res.Header.Get("Location"))
 }

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -101,7 +102,7 @@ func (n nginxConverter) serverRewriteRules(s scope, m match, d *directive) []*ru
 		d.arg(2) == "" && slices.ContainsFunc(server.findAll("rewrite return if"), later) {
 		return nil
 	}
-	fixed := t.url[:strings.IndexAny(t.url+"?", "{?")]
+	fixed := cmp.Or(t.url[:strings.IndexAny(t.url+"?", "{?")], "/")
 	i := slices.IndexFunc(n.locations, func(r *rule) bool { return r.overlaps(matchPrefix(fixed)) })
 	if i < 0 || !strings.HasPrefix(fixed, "/") {
 		return nil
@@ -136,4 +137,4 @@ func (n nginxConverter) breakRewriteRules(s scope, r *rule, f *farm, d, pass *di
 }
 
 // passWithVariables splits a proxy_pass URL that has a fixed host, and variables after it.
-var passWithVariables = regexp.MustCompile(`^(https?://[^/$]+)(/.*\$.*)$`)
+var passWithVariables = regexp.MustCompile(`^(https?://[^/$]+)((?:/.*)?\$.*)$`)

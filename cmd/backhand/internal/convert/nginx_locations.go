@@ -366,10 +366,13 @@ func (n nginxConverter) socketFarm(socket string, d *directive) func(base string
 	}
 }
 
-// convertProxySettings sets the buffering and the headers of a proxied rule.
+// convertProxySettings sets the buffering and the header rules of a proxied rule.
 func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, host string) {
 	if d.name == "proxy_pass" {
 		setBuffering(s, r, d)
+		if off := s.findEffective("proxy_redirect"); off.matches("*/off") {
+			r.set("rewrite_location", "false", off)
+		}
 	}
 	headers := s.findInnermost("proxy_set_header grpc_set_header")
 	if !slices.ContainsFunc(headers, func(d *directive) bool { return d.matches("*/host") }) {

@@ -38,6 +38,19 @@ func TestErrorPagesAndCompression(t *testing.T) {
 			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 503 /e/a.html\nProxyErrorOverride On\nAddOutputFilterByType DEFLATE text/html"),
 			`error_pages.503 = "/www/e/a.html"...intercept_errors = true...compress_types = ["text/html"]`, "NOT CONVERTED",
 		},
+		{
+			frontend("errorfile 502 /502.http\nerrorfile 503 /503.http\nerrorfile 504 /504.http"),
+			`error_pages.504 = "/504.http"...error_pages.502 = "/503.http"...get the page for 503 instead`, `= "/502.http"`,
+		},
+		{
+			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 503 /e/a.html"),
+			`error_pages.502 = "/www/e/a.html"...error_pages.504 = "/www/e/a.html"`, "NOT CONVERTED",
+		},
+		{server("error_page 502 /e/a; location /e/ { root /www; }" + pass), `error_pages.503 = "/www/e/a"`, "NOT CONVERTED"},
+		{
+			server("error_page 502 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
+			"error_pages.502", "error_pages.503",
+		},
 		{passed("ErrorDocument 503 \"Sorry\""), "NOT CONVERTED...must be a static file", "error_pages.503"},
 	} {
 		r, err := alone("f", c.text)

@@ -342,8 +342,8 @@ func regexpRedirectRules(m match, pattern, url, status string, ignoreCase bool, 
 
 // agentManagedHeaders maps request headers that the agent handles to their redundant values.
 var agentManagedHeaders = map[string][]string{
-	"Host": {"{host}", "{hostport}"}, "X-Forwarded-For": {"{client}"}, "X-Forwarded-Proto": {"{scheme}"},
-	"X-Forwarded-Host": {"{host}", "{hostport}"}, "X-Forwarded-Port": {"{port}"}, "Proxy": {""},
+	"Host": {"{hostport}"}, "X-Forwarded-For": {"{client}"}, "X-Forwarded-Proto": {"{scheme}"},
+	"X-Forwarded-Host": {"{hostport}"}, "X-Forwarded-Port": {"{port}"}, "Proxy": {""},
 }
 
 const (

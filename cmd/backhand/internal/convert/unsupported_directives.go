@@ -47,7 +47,7 @@ var nginxReasons = []unsupportedReason{
 	{"proxy_ssl_* grpc_ssl_*", reasonMemberTLS},
 	{"proxy_intercept_errors grpc_intercept_errors recursive_error_pages", reasonNoErrorPages},
 	{"proxy_next_upstream* grpc_next_upstream*", reasonNoRetryRules},
-	{"proxy_redirect proxy_cookie_*", "Location and cookies are rewritten only as route.to implies"},
+	{"proxy_redirect proxy_cookie_*", "Location and cookies are rewritten only as route.to and route.rewrite_location imply"},
 	{"*_set_header *_hide_header *_pass_header add_header add_trailer more_* userid*", reasonHeadersPerRoute},
 	{"proxy_pass grpc_pass", "a route has one destination: write a route with when for this one"},
 	{"proxy_method proxy_set_body proxy_pass_request_*", "requests are passed on unchanged"},
