@@ -72,7 +72,7 @@ func (r *connLimiter) updateLimits(now time.Time) {
 	open, delayed := r.agent.handler.Crowd()
 	if self := r.agent.self.Load(); self != nil && self.Stats.MemTotal > 0 {
 		r.setMemoryLimit(self.Stats.MemTotal)
-		size.Conns = r.maxConns(open)
+		size.Conns, size.Memory = r.maxConns(open), int64(r.memoryLimit)
 		size.StreamMemory = int64(r.memoryLimit / 8 * 3) // below the half at which connections wait
 	}
 	r.agent.handler.SetRoom(size)

@@ -38,7 +38,7 @@ var arrows = map[string]string{
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
-		"proxy/internal/filter proxy/internal/filter/* " +
+		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when",
 	"proxy/h1": "",
 
@@ -57,7 +57,7 @@ var arrows = map[string]string{
 	"proxy/internal/proxyprotocol": "proxy/internal/headers proxy/internal/socket",
 	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
 
-	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers",
+	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
 	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
 
@@ -65,8 +65,9 @@ var arrows = map[string]string{
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
 
 	"proxy/internal/htpasswd": "gossip/node",
+	"proxy/internal/memory":   "",
 	"proxy/internal/netset":   "",
-	"proxy/internal/rate":     "proxy/internal/netset",
+	"proxy/internal/rate":     "proxy/internal/memory proxy/internal/netset",
 	"proxy/internal/when":     "proxy/internal/urlpath",
 
 	"status":                     "candidacy gossip/node status/internal/clientaddr",
@@ -111,7 +112,7 @@ var arrows = map[string]string{
 // filterImports are the packages that route rules may use. The list omits proxy and the packages
 // with connections (socket, pool, h2 and h2c), so a rule cannot reach an exchange or an attempt.
 const filterImports = "proxy/h1 proxy/internal/compression proxy/internal/errorpage proxy/internal/failure " +
-	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/netset proxy/internal/rate " +
+	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
 	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when"
 
 // tableName returns the name of a package in the tables, where all filters share one.

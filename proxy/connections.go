@@ -209,6 +209,9 @@ type Room struct {
 	Conns int // connections that fit in memory; 0: no limit
 
 	StreamMemory int64 // bytes for all HTTP/2 streams and their buffers; 0: no limit
+	// Memory is the memory limit of the process in bytes. Compression, rate limits and ForwardAuth
+	// each get a fixed share of it. 0: 1 GiB.
+	Memory int64
 }
 
 // Most returns the connection limit with the given number of requests in flight. A sixteenth of the
@@ -242,6 +245,7 @@ type connLimiter struct {
 func (h *Handler) SetRoom(r Room) {
 	h.connLimiter.limits.Store(&r)
 	h.connLimiter.streams.SetLimit(r.StreamMemory)
+	h.memory.SetTotal(r.Memory)
 }
 
 // DelayedStreams returns how many HTTP/2 streams ever had to wait for Room.StreamMemory.

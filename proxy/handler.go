@@ -18,6 +18,7 @@ import (
 	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/memory"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/redirectloop"
@@ -71,6 +72,7 @@ type Handler struct {
 	inFlight        inFlightCounter
 	tunnels         atomic.Int64 // included in inFlight
 	connLimiter     connLimiter
+	memory          *memory.Budget
 	retriesInFlight atomic.Int64
 	rejectedBy      hop.AuthFailures // nodes that reject our hops
 	unsignedFrom    hop.AuthFailures // nodes whose responses fail authentication
@@ -104,7 +106,7 @@ func New(cfg Config, s *Site) *Handler {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &Handler{cfg: cfg, pseudonym: headers.Pseudonym(cfg.Self)}
+	h := &Handler{cfg: cfg, pseudonym: headers.Pseudonym(cfg.Self), memory: memory.NewBudget(0)}
 	if cfg.Node == nil {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}

@@ -119,7 +119,7 @@ func (x *exchange) selectRules() {
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain,
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
-		Fetch: r.Fetch, Reserved: x.site.reservedHeaders,
+		Fetch: r.Fetch, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
 	}
 	var buf [8]*route
 	routes := append(buf[:0], x.routes...)

@@ -12,6 +12,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
+	"backhand/proxy/internal/memory"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/urlpath"
 )
@@ -31,6 +32,7 @@ type Request struct {
 	Cert      *ClientCert    // may be nil
 	ClientCAs *x509.CertPool // of the listener; may be nil
 	Site      *Site          // available only in Admit
+	Memory    *memory.Budget // available in all phases; it may be retained
 
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.
