@@ -102,7 +102,7 @@ type parser struct {
 	cfg                 *Config
 	listeners           []listener
 
-	networkFiles map[string]networkFile // by path
+	networkFiles map[string]networkFile // by path; combined lists by their entries
 	userFiles    map[string]bool        // the htpasswd files that were checked
 	farms        farmIndex
 	routePaths   map[string]bool             // see hasLongerRoute

@@ -41,9 +41,10 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	}
 	networks, _ = p.parseNetworks(s.FullKey(key), inline)
 	ok = true
+	sources := fmt.Sprint(networks)
 	for _, it := range files {
 		f := p.readNetworkFile(s.FullKey(key), it)
-		switch {
+		switch sources += "\x00" + it.Text; {
 		case f.err != nil:
 			ok = false
 			a := Absent{What: s.FullKey(key) + " " + it.Text, Closes: "the route rejects all clients"}
@@ -51,7 +52,11 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 		case networks == nil:
 			networks = f.networks // shared, so that the proxy indexes a file only once
 		default:
-			networks = slices.Concat(networks, f.networks)
+			// Routes with the same entries share the combined list too.
+			if _, known := p.networkFiles[sources]; !known {
+				p.networkFiles[sources] = networkFile{networks: slices.Concat(networks, f.networks)}
+			}
+			networks = p.networkFiles[sources].networks
 		}
 	}
 	if networks == nil {
