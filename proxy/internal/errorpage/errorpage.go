@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+	"unique"
+	"unsafe"
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -28,7 +30,11 @@ const MaxSize = 4 << 20
 type Page struct {
 	File        string
 	ContentType string
-	Body        []byte
+	Body        []byte // read-only
+
+	// content is the memory of Body. Equal pages share it, so that long requests from before a
+	// reload do not each hold a copy.
+	content unique.Handle[string]
 }
 
 // Parse returns the page for a file's content. The file's extension determines the media type. A
@@ -58,6 +64,8 @@ func Parse(file string, content []byte) (Page, error) {
 			p.ContentType = strings.TrimSuffix(p.ContentType, "; charset=utf-8")
 		}
 	}
+	p.content = unique.Make(string(p.Body))
+	p.Body = unsafe.Slice(unsafe.StringData(p.content.Value()), len(p.Body))
 	return p, nil
 }
 

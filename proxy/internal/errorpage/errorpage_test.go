@@ -35,3 +35,11 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestEqualPagesShareMemory(t *testing.T) {
+	before, _ := Parse("a.html", []byte("sorry"))
+	after, _ := Parse("a.html", []byte("sorry"))
+	if &before.Body[0] != &after.Body[0] || before.content != after.content {
+		t.Error("the page was copied")
+	}
+}
