@@ -1,8 +1,8 @@
 package proxy
 
 import (
+	"fmt"
 	"runtime"
-	"slices"
 	"time"
 
 	"backhand/proxy/internal/failure"
@@ -13,7 +13,7 @@ import (
 )
 
 // newFilterSite returns the state of the filters of s. old is the previous site, or nil.
-func newFilterSite(s *Site, old *site, now time.Time) *filter.Site {
+func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter.Site {
 	if old == nil {
 		old = &site{shared: &filter.Site{HashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}
@@ -33,18 +33,13 @@ func newFilterSite(s *Site, old *site, now time.Time) *filter.Site {
 		label string
 		rate  Rate
 	}
-	oldLimiters := map[limiterKey]*rate.Limiter{}
-	for i, r := range slices.Backward(old.Routes.list()) {
-		oldLimiters[limiterKey{r.label, r.Rate}] = old.shared.Limiters[i]
-	}
+	seen := map[limiterKey]int{} // routes that differ only in their condition have the same label
 	g.Limiters = make([]*rate.Limiter, len(s.Routes.list()))
 	for i, r := range s.Routes.list() {
 		open(r.Users)
-		if r.Rate.Requests == 0 {
-			continue
-		}
-		if g.Limiters[i] = oldLimiters[limiterKey{r.label, r.Rate}]; g.Limiters[i] == nil {
-			g.Limiters[i] = rate.New(r.Rate.interval(), r.Rate.burst(), now)
+		if key := (limiterKey{r.label, r.Rate}); r.Rate.Requests > 0 {
+			seen[key]++
+			g.Limiters[i] = rates.NewLimiter(fmt.Sprint(seen[key], " ", r.label), r.Rate.interval(), r.Rate.burst())
 		}
 	}
 	return g

@@ -95,6 +95,7 @@ type requestState struct {
 	accessRoutes matchedRoutes // the routes whose access rules apply
 	routeLimits  hop.RouteLimits
 	hostOverride string // the Host for members; "": the client's
+	replyMemory  int64  // reserved for the replies to subrequests
 	isExplain    bool   // a hypothetical request, see Explain
 
 	chosen           decision // here, because the stack is less likely to be cached
@@ -127,10 +128,14 @@ func (x *exchange) reset() {
 
 // release returns the exchange and its buffers to their pools. It also runs after a panic.
 func (x *exchange) release() {
+	if x.rules != nil && x.replyMemory != 0 {
+		x.h.memory.Replies.Release(x.replyMemory)
+	}
 	if x.downstream != nil && !x.finished {
 		x.cleanUpAfterPanic()
 		return
 	}
+	x.rules.Release() // the next request on this exchange may have no rules and last for hours
 	x.body.release()
 	if x.isHTTP2 {
 		x.h2 = h2Downstream{}

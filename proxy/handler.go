@@ -87,6 +87,8 @@ type Handler struct {
 	classes         requestClasses
 
 	lastEviction      atomic.Pointer[eviction]
+	rates             *rate.Table
+	shortages         shortageLog
 	challengeAttempts *rate.Limiter // see retryChallenge
 	redirectLoops     redirectloop.Detector
 	serviceFailures   serviceFailures
@@ -111,7 +113,8 @@ func New(cfg Config, s *Site) *Handler {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
 	h.hedging.epoch = cfg.Now()
-	h.challengeAttempts = rate.New(challengeAttemptInterval, challengeAttemptBurst, cfg.Now())
+	h.rates = rate.NewTable(&h.memory.Rates, cfg.Now())
+	h.challengeAttempts = h.rates.NewLimiter("acme", challengeAttemptInterval, challengeAttemptBurst)
 	h.inFlight.zero = make(chan struct{}, 1)
 	h.scratchPool.New = newScratch
 	h.exchangePool.New = func() any { return new(exchange) }
@@ -128,7 +131,7 @@ func New(cfg Config, s *Site) *Handler {
 // are kept if their settings are unchanged.
 func (h *Handler) SetSite(s *Site) {
 	next := newSite(s)
-	next.shared = newFilterSite(s, h.site.Load(), h.cfg.Now())
+	next.shared = newFilterSite(s, h.site.Load(), h.rates, h.cfg.Now())
 	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
 }
 
@@ -201,11 +204,14 @@ const (
 	findingRedirectLoop = "redirect"
 	findingStalled      = "stalled"
 	findingService      = "service"
+	findingRoom         = "room"
 )
 
 // FindingKinds returns the kinds that findings have.
 func FindingKinds() []string {
-	return []string{findingRate, findingUsers, findingBuffer, findingRedirectLoop, findingStalled, findingService}
+	return []string{
+		findingRate, findingUsers, findingBuffer, findingRedirectLoop, findingStalled, findingService, findingRoom,
+	}
 }
 
 // Findings returns the current findings.
@@ -224,7 +230,7 @@ func (h *Handler) Findings() (out []Finding) {
 		}
 	}
 	return slices.Concat(out, h.bufferFindings(), h.redirectLoopFindings(), h.evictionFindings(),
-		h.serviceFailures.findings(now))
+		h.serviceFailures.findings(now), h.shortageFindings(now))
 }
 
 // A message that clients can trigger is logged at most logBurst times per logPeriod.

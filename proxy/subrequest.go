@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/bits"
 	"time"
 
 	"backhand/candidacy"
@@ -12,6 +13,7 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/memory"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/urlpath"
 )
@@ -33,7 +35,7 @@ func (x *exchange) fetch(q *filter.Subrequest) (*filter.Reply, error) {
 	var reply *filter.Reply
 	err := prepareSubrequest(sub, x, q)
 	if err == nil {
-		reply, err = runSubrequest(sub, q.MaxBody)
+		reply, err = runSubrequest(sub, q, &x.replyMemory)
 	}
 	sub.timeouts.stopWatch()
 	sub.releaseCounters()
@@ -53,7 +55,7 @@ func (x *exchange) fetch(q *filter.Subrequest) (*filter.Reply, error) {
 
 // prepareSubrequest makes sub the exchange for q, on behalf of the client of parent.
 func prepareSubrequest(sub, parent *exchange, q *filter.Subrequest) error {
-	sub.site = parent.site
+	sub.site = parent.site.routed // the connection pool keeps a pointer into it
 	head := h1.AppendField(h1.AppendRequestLine(nil, "GET", q.Target, ""), "Host", q.Host)
 	head = h1.AppendEnd(append(head, q.Header...))
 	if _, err := h1.ParseRequest(head, &sub.site.agentLimits, &sub.req); err != nil {
@@ -75,8 +77,9 @@ func prepareSubrequest(sub, parent *exchange, q *filter.Subrequest) error {
 	return nil
 }
 
-// runSubrequest sends the request of sub and reads the whole response.
-func runSubrequest(sub *exchange, maxBody int) (*filter.Reply, error) {
+// runSubrequest sends the request of sub and reads the whole response. It adds the memory that it
+// reserves for the body to *reserved, also if it fails.
+func runSubrequest(sub *exchange, q *filter.Subrequest, reserved *int64) (*filter.Reply, error) {
 	if err := sub.tryMembers(); err != nil {
 		return nil, err
 	}
@@ -100,12 +103,12 @@ func runSubrequest(sub *exchange, maxBody int) (*filter.Reply, error) {
 	}
 	sub.status = res.Status
 	at.startResponseBody()
-	body := replyBody{max: maxBody}
+	body := replyBody{max: q.MaxBody, keep: q.NeedsBody(res.Status), share: &sub.h.memory.Replies, reserved: reserved}
 	if err := sub.endAttempt(sub.relayBody(&body)); err != nil {
 		at.closeConn()
 		return nil, err
 	}
-	reply.Body = body.data
+	reply.Body, reply.IsBodyLost = body.data, body.isLost
 	return reply, nil
 }
 
@@ -118,18 +121,46 @@ func (edit subrequestEditor) EditRequest(_ *filter.Request, _ string, b []byte, 
 	return edit(b, from)
 }
 
-// replyBody collects the response body of a subrequest.
+// freeReplySize is the size up to which a reply's body is an ordinary buffer of its request, so
+// that short replies do not depend on the memory that long ones leave.
+const freeReplySize = 16 << 10
+
+// replyBody collects the response body of a subrequest. It reads an unwanted body too, so that the
+// connection can be reused.
 type replyBody struct {
-	data []byte
-	max  int
+	data         []byte
+	size, max    int
+	keep, isLost bool
+	share        *memory.Share
+	reserved     *int64 // the bytes that the client's request holds in share
 }
 
 func (b *replyBody) Write(p []byte) error {
-	if len(b.data)+len(p) > b.max {
+	if b.size += len(p); b.size > b.max {
 		return failure.Newf(failure.InvalidResponse, "the body exceeds %s", filter.SizeText(int64(b.max)))
 	}
-	b.data = append(b.data, p...)
+	if b.keep && b.size > cap(b.data) {
+		b.grow()
+	}
+	if b.keep {
+		b.data = append(b.data, p...)
+	}
 	return nil
+}
+
+// grow makes space for b.size bytes, or drops the body if the share lacks the memory.
+func (b *replyBody) grow() {
+	size := min(1<<bits.Len(uint(b.size-1)), b.max)
+	held := int64(max(cap(b.data)-freeReplySize, 0))
+	more := int64(max(size-freeReplySize, 0)) - held
+	if more > 0 && !b.share.Reserve(more) {
+		b.share.Release(held)
+		*b.reserved -= held
+		b.data, b.keep, b.isLost = nil, false, true
+		return
+	}
+	*b.reserved += more
+	b.data = append(make([]byte, 0, size), b.data...)
 }
 
 func (*replyBody) Flush() error            { return nil }

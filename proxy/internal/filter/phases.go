@@ -59,3 +59,12 @@ func (r *Request) Overrides(name []byte, inResponse bool) bool {
 		return ok && f.Overrides(name, inResponse)
 	})
 }
+
+// Release drops the rules and all that they have produced, except for the values that are logged.
+// No phase may run afterwards. r may be nil.
+func (r *Request) Release() {
+	if r != nil {
+		clear(r.Rules)
+		r.Rules, r.AnswerHeaders, r.AnswerBody, r.response = r.Rules[:0], nil, nil, Response{}
+	}
+}

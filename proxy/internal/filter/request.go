@@ -64,7 +64,7 @@ type Request struct {
 	idBuf    [32]byte
 }
 
-// Site holds the state that a site's filters share. The limiters and files survive a reload, which
+// Site holds the state that a site's filters share. The counters and files survive a reload, which
 // therefore neither resets rate limits nor rehashes passwords.
 type Site struct {
 	HTTPSPort     uint16                    // for redirects; 0: 443

@@ -16,6 +16,8 @@ type Subrequest struct {
 	Farm    Farm
 	Timeout time.Duration // for all attempts and the response body
 	MaxBody int           // a longer response body is an error
+	// NeedsBody reports whether the filter uses the body of a response. Otherwise it is discarded.
+	NeedsBody func(status int) bool
 
 	Host, Target string
 	// Header holds header lines, each ending in CRLF. They are filtered like those of an untrusted
@@ -31,5 +33,8 @@ type Subrequest struct {
 type Reply struct {
 	Status int
 	Header []h1.Field // without hop-by-hop and framing headers
-	Body   []byte     // nil if it is empty
+	Body   []byte     // nil if it is empty or was discarded
+	// IsBodyLost is set if the body was needed, but exceeded the memory for replies. Otherwise a
+	// long body counts toward that memory until the client's request ends.
+	IsBodyLost bool
 }

@@ -1,4 +1,4 @@
-// Package rate limits the request rate per client, in constant memory.
+// Package rate limits the request rate per client, in bounded memory.
 //
 // It uses the generic cell rate algorithm, which behaves like a token bucket but stores only one
 // time per client: when its past requests are paid off. A client whose time has passed is the same
@@ -8,76 +8,51 @@ package rate
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"math/bits"
 	"net/netip"
-	"sync"
 	"time"
 
 	"backhand/proxy/internal/netset"
 )
 
-// A seeded hash assigns each client to a row. A full row evicts the client with the least debt, so
-// a flood of new addresses is not locked out and does not reset clients that are at their limit.
-const (
-	numShards    = 256
-	rowsPerShard = 32
-	slotsPerRow  = 8
-
-	// MaxClients is the number of clients that a Limiter can track, at 16 bytes each.
-	MaxClients = numShards * rowsPerShard * slotsPerRow
-)
-
-// Limiter enforces one rate limit for each client. It is safe for concurrent use.
+// Limiter enforces one rate limit for each client. It is immutable and safe for concurrent use.
 type Limiter struct {
+	table          *Table
+	id             uint64        // distinguishes its clients from those of other limiters
 	interval       time.Duration // cost of one request
 	burstTolerance time.Duration // debt up to which a request is still allowed
-	epoch          time.Time
-	seed           maphash.Seed
+	scale          uint8         // the bit length of the debt after a whole burst
+}
 
-	shards [numShards]struct {
-		sync.Mutex
-		rows *[rowsPerShard][slotsPerRow]clientSlot // allocated on first use
+// NewLimiter returns a limiter that allows each client a burst of requests, and then one per
+// interval. Limiters with equal arguments share their counters.
+func (t *Table) NewLimiter(name string, interval time.Duration, burst int) *Limiter {
+	type identity struct {
+		name     string
+		interval time.Duration
+		burst    int
 	}
-}
-
-type clientSlot struct {
-	hash      uint64
-	paidUntil time.Duration // relative to Limiter.epoch
-}
-
-// New returns a limiter that allows each client a burst of requests, and then one per interval.
-func New(interval time.Duration, burst int, now time.Time) *Limiter {
-	return &Limiter{interval: interval, burstTolerance: time.Duration(burst-1) * interval, epoch: now, seed: maphash.MakeSeed()}
+	return &Limiter{
+		table: t, id: maphash.Comparable(t.seed, identity{name, interval, burst}),
+		interval: interval, burstTolerance: time.Duration(burst-1) * interval,
+		scale: uint8(bits.Len64(uint64(burst) * uint64(interval))),
+	}
 }
 
 // Take counts an allowed request and returns 0. For a rejected one it returns the time to wait.
 func (l *Limiter) Take(addr netip.Addr, now time.Time) (wait time.Duration) {
-	hash, at := maphash.Comparable(l.seed, KeyOf(addr)), max(0, now.Sub(l.epoch))
-	s := &l.shards[hash%numShards]
+	t := l.table
+	hash := maphash.Comparable(t.seed, [2]uint64{l.id, uint64(KeyOf(addr))})
+	at := max(0, now.Sub(t.epoch))
+	s := &t.shards[hash%numShards]
 	s.Lock()
 	defer s.Unlock()
-	if s.rows == nil {
-		s.rows = new([rowsPerShard][slotsPerRow]clientSlot)
-	}
-	c := findOrEvict(&s.rows[hash/numShards%rowsPerShard], hash)
+	c := t.findOrAdd(s, newSlotKey(hash, l.scale), at)
 	if wait = c.paidUntil - at - l.burstTolerance; wait > 0 {
 		return wait
 	}
 	c.paidUntil = max(c.paidUntil, at) + l.interval
 	return 0
-}
-
-func findOrEvict(row *[slotsPerRow]clientSlot, hash uint64) *clientSlot {
-	least := &row[0]
-	for i := range row {
-		switch c := &row[i]; {
-		case c.hash == hash:
-			return c
-		case c.paidUntil < least.paidUntil:
-			least = c
-		}
-	}
-	*least = clientSlot{hash: hash}
-	return least
 }
 
 // Key identifies a client for rate limiting.

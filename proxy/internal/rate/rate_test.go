@@ -14,7 +14,7 @@ var (
 )
 
 func TestTake(t *testing.T) {
-	l := New(time.Second, 2, start)
+	l := newTable(0).NewLimiter("", time.Second, 2)
 	const ms = time.Millisecond
 	for _, tc := range []struct {
 		what, from string
@@ -42,7 +42,7 @@ func TestTake(t *testing.T) {
 }
 
 func TestEvictionAdmitsNewClientsAndKeepsLimitedOnes(t *testing.T) {
-	l, greedy := New(time.Second, 5, start), ip("192.0.2.1")
+	l, greedy := newTable(smallMemory).NewLimiter("", time.Second, 5), ip("192.0.2.1")
 	var wg sync.WaitGroup
 	var passed atomic.Int32
 	for range 50 {
@@ -56,7 +56,7 @@ func TestEvictionAdmitsNewClientsAndKeepsLimitedOnes(t *testing.T) {
 		t.Fatalf("%d passed at once, want 5", passed.Load())
 	}
 	a := ip("10.0.0.0")
-	allocs := testing.AllocsPerRun(4*MaxClients, func() {
+	allocs := testing.AllocsPerRun(4*smallTableSlots, func() {
 		if a = a.Next(); l.Take(a, start) != 0 {
 			t.Fatalf("%v is refused its first request", a)
 		}

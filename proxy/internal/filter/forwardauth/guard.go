@@ -70,7 +70,6 @@ func (g *Guard) Admit(r *filter.Request) error {
 		if reply.Status/100 != 2 {
 			return g.reject(r, reply)
 		}
-		reply.Body = nil // the request may last for hours
 		r.Attach(&admission{g.identity, reply})
 	}
 	r.RemoveHeaders(g.copied)
@@ -101,13 +100,16 @@ const protectedLoginPage = "The login page requires a login itself. " +
 // reject answers with the service's response or with the login redirect.
 func (g *Guard) reject(r *filter.Request, reply *filter.Reply) error {
 	status, reason := reply.Status, failure.ForwardAuthRejected
-	toLogin := status == http.StatusUnauthorized && g.login != nil && isNavigation(r.Head)
+	toLogin := g.redirectsToLogin(r, status)
 	if toLogin && g.login.isRequestedBy(r) {
 		r.AnswerBody = []byte(protectedLoginPage)
 		r.AddAnswerHeader("Content-Type", "text/plain; charset=utf-8")
 		return failure.New(reason, failure.RouteStatus(status))
 	}
 	for _, f := range reply.Header {
+		if reply.IsBodyLost && describesBody(f.Name) {
+			continue
+		}
 		if f.ID == h1.SetCookie || !toLogin && f.ID != h1.Date && f.ID != h1.Via && f.ID != h1.Trailer {
 			r.AnswerHeaders = append(r.AnswerHeaders, f)
 		}
@@ -123,6 +125,17 @@ func (g *Guard) reject(r *filter.Request, reply *filter.Reply) error {
 		reason = failure.ServiceFailed
 	}
 	return failure.New(reason, failure.RouteStatus(status))
+}
+
+// redirectsToLogin reports whether the login redirect replaces a response of the service.
+func (g *Guard) redirectsToLogin(r *filter.Request, status int) bool {
+	return status == http.StatusUnauthorized && g.login != nil && isNavigation(r.Head)
+}
+
+// describesBody reports whether a header would be wrong with another body.
+func describesBody(name []byte) bool {
+	const prefix = "content-"
+	return len(name) > len(prefix) && headers.EqualFold(name[:len(prefix)], prefix) || headers.EqualFold(name, "ETag")
 }
 
 // isNavigation reports whether a login page could be shown for the request. Scripts, images and

@@ -15,6 +15,7 @@ func (g *Guard) newSubrequest(r *filter.Request) *filter.Subrequest {
 	q := &filter.Subrequest{
 		Farm: s.Farm, Timeout: s.Timeout, MaxBody: maxBody,
 		Host: s.Host, Target: s.Target, ForwardedHost: routedAuthority(r),
+		NeedsBody: func(status int) bool { return status/100 != 2 && !g.redirectsToLogin(r, status) },
 	}
 	if host := g.host.Append(nil, r, template.Options{}); h1.ValidHost(host) {
 		q.Host = string(host)
