@@ -25,6 +25,8 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	if source == filter.FromMember || x.reason == failure.RouteRedirect {
 		x.watchForRedirectLoop()
 	}
+	x.routes, x.accessRoutes = nil, nil // the response may last for many reloads
+	clear(x.routesBuf[:])
 	x.prepareHopHeaders(refusal)
 	if source != filter.FromAgent {
 		x.addSessionCookie()

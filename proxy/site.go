@@ -184,7 +184,7 @@ func newSite(s *Site) *site {
 		}
 	}
 	st.routed = new(*st)
-	st.routed.Routes, st.routed.Physicals = nil, nil
+	st.routed.Routes, st.routed.Physicals, st.routed.Fallbacks = nil, nil, nil
 	return st
 }
 

@@ -43,6 +43,10 @@ func (x *exchange) switchProtocols() {
 		x.reason, x.outcome.Err = failure.ReasonOf(err), err
 	} else {
 		t := &tunnel{idleTimeout: x.site.TunnelIdle, h: x.h, upload: x.body.pump}
+		if t.upload == nil { // otherwise its trailers still need the rules
+			x.route = nil // the tunnel may last for many reloads
+			x.rules.Release()
+		}
 		x.body.continueDuplex()
 		t.run(client, &at.conn.Stream)
 		x.bytesSent = t.toClient.Load()

@@ -1,0 +1,128 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+	"weak"
+)
+
+// longRequests are the ways in which a client can outlast a reload. See holdRequest.
+var longRequests = []string{"idle", "websocket"}
+
+// holdRequest is a web server that leaves each request open, at the stage that its path names.
+func holdRequest(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case strings.HasSuffix(r.URL.Path, "idle"):
+		return
+	case r.Header.Get("Upgrade") != "":
+		c, _, _ := http.NewResponseController(w).Hijack()
+		defer c.Close()
+		_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		_, _ = io.Copy(io.Discard, c)
+		return
+	case strings.HasSuffix(r.URL.Path, "stream"):
+		_ = http.NewResponseController(w).Flush()
+	}
+	_, _ = io.Copy(io.Discard, r.Body)
+	<-r.Context().Done()
+}
+
+// startLongRequest sends a request of a kind in longRequests. It lasts until the test ends.
+func (l *lab) startLongRequest(dir, kind string, http2 bool) {
+	tr := &http.Transport{Protocols: new(http.Protocols)}
+	tr.Protocols.SetHTTP1(!http2)
+	tr.Protocols.SetUnencryptedHTTP2(http2)
+	conn := l.conn(clientAddr, frontAddr)
+	tr.DialContext = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
+	req, _ := http.NewRequestWithContext(l.t.Context(), "GET", "http://example.com"+dir+"/"+kind, nil)
+	req.Header.Set("Cookie", "session=ann")
+	switch kind {
+	case "websocket":
+		req.Header.Set("Connection", "Upgrade")
+		req.Header.Set("Upgrade", "websocket")
+	case "upload":
+		body, sender := io.Pipe()
+		req.Method, req.Body = "POST", body
+		l.t.Cleanup(func() { _ = sender.Close() })
+		go func() { _, _ = sender.Write(make([]byte, 100_000)) }()
+	}
+	go func() { _, _ = tr.RoundTrip(req) }()
+	time.Sleep(100 * time.Millisecond)
+}
+
+// newLargeSite returns a site, and a function that lists its large parts that are still in memory.
+func newLargeSite(l *lab) (_ *Site, retained func() []string) {
+	var denied, allowed []netip.Prefix
+	for i := range 200 {
+		denied = append(denied, netip.PrefixFrom(netip.AddrFrom4([4]byte{11, 0, byte(i), 1}), 32))
+		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, byte(i), 0}), 25))
+	}
+	inherit := Rules{Inherit: InheritAccess}
+	site := l.ruledSite(
+		Route{Farm: "web", Rules: Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
+		Route{Path: "/chain", Rules: inherit},
+		Route{Path: "/prefix", Farm: "web", To: "/", Rules: inherit},
+		Route{Path: "/captures", PathRegex: "^/captures/(.*)", Farm: "web", To: "/{path.1}"},
+		Route{Path: "/unused", Farm: "web"},
+	)
+	deny, allow := weak.Make(&denied[0]), weak.Make(&allowed[0])
+	set, other := weak.Make(site.Routes.all[0].denied), weak.Make(site.Routes.all[4])
+	return site, func() (parts []string) {
+		for part, isRetained := range map[string]bool{
+			"deny list": deny.Value() != nil, "allow list": allow.Value() != nil,
+			"set of denied addresses": set.Value() != nil, "other routes": other.Value() != nil,
+		} {
+			if isRetained {
+				parts = append(parts, part)
+			}
+		}
+		return parts
+	}
+}
+
+func TestLongRequestsReleaseTheOldSite(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addAuthService()
+		front := l.withHop(&Site{}, holdRequest)
+		retained, open := map[string]func() []string{}, 0
+		for _, dir := range []string{"", "/chain", "/prefix", "/captures"} {
+			for _, kind := range longRequests {
+				for _, http2 := range []bool{false, true} {
+					if kind == "websocket" && http2 {
+						continue // net/http cannot open one
+					}
+					var site *Site
+					site, retained[fmt.Sprintf("%s/%s, HTTP/2 %v", dir, kind, http2)] = newLargeSite(l)
+					front.SetSite(site)
+					member := *site
+					member.Origins = l.handler["a"].site.Load().Origins
+					l.handler["a"].SetSite(&member)
+					if l.startLongRequest(dir, kind, http2); kind != "idle" {
+						open++
+					}
+				}
+			}
+		}
+		for _, h := range l.handler {
+			h.SetSite(&Site{})
+			if h.InFlight() != open {
+				t.Fatalf("%d requests are open, want %d", h.InFlight(), open)
+			}
+		}
+		runtime.GC()
+		runtime.GC() // empties the pools
+		for request, parts := range retained {
+			if list := parts(); list != nil {
+				t.Errorf("%s retains %q", request, list)
+			}
+		}
+	})
+}
