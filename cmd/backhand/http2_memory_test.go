@@ -1,11 +1,15 @@
+//go:build linux
+
 package main
 
 import (
 	"bytes"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,9 +17,11 @@ import (
 	"testing"
 
 	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
 )
 
-// Many HTTP/2 transfers stall while the agent has little memory. They continue afterwards.
+// Many HTTP/2 transfers stall while the agent has little memory. They continue afterwards. Half of
+// them use the optional features, and some of those get a long page of the authentication service.
 func TestHTTP2StaysWithinMemoryLimit(t *testing.T) {
 	lab.Need(t, "root")
 	t.Parallel()
@@ -33,7 +39,12 @@ func TestHTTP2StaysWithinMemoryLimit(t *testing.T) {
 func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 	const limit, conns, streams = 48 << 20, 4, 100
 	content, stalled := make([]byte, 350_000), make(chan struct{})
+	_, _ = rand.Read(content) // so that compressed downloads stall too
 	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/verify" {
+			serveSoakAuth(w, r)
+			return
+		}
 		if r.Method == http.MethodGet {
 			_, _ = w.Write(content)
 			return
@@ -46,8 +57,14 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 	origin.Config.Protocols = cleartextProtocols()
 	origin.Start()
 	defer origin.Close()
-	h := install(t, "www1", fmt.Sprintf("[[farm]]\nname = \"files\"\nmember = [{ name = \"a\", url = \"%s://%s\" }]\n"+
-		"[[route]]\npath = \"/\"\nfarm = \"files\"\n[proxy]\nconnect = \"30s\"\n", scheme, origin.Listener.Addr()))
+	text := "[proxy]\nconnect = \"30s\"\n" + featureSettings
+	for _, farm := range []string{"files", "auth"} {
+		text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = \"%s://%s\" }]\n", farm, scheme, origin.Listener.Addr())
+	}
+	text += fmt.Sprintf("[[route]]\npath = '/'\nfarm = 'files'\n[[route]]\nhost = %q\nfarm = 'files'\n%s"+
+		"[[route]]\nhost = %[1]q\npath = '/buffered'\nbuffer = true\n", featuresHost, featureRules)
+	h := install(t, "www1", text)
+	writeFeatureFiles(h, 0)
 	h.start(fmt.Sprintf(`unset GOMEMLIMIT; exec unshare -m sh -ec 'mount -t tmpfs limits /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory
 		touch cgroup.controllers; echo %d | tee memory.max memory/memory.limit_in_bytes; echo 0 | tee memory.current memory/memory.usage_in_bytes
 		exec "$0" run --config "$1" >>"$2/log" 2>&1' "$0" "$@"`, limit))
@@ -60,10 +77,21 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 		conn, err := clientFrom(t, "127.0.0.1", true).Transport.(*http.Transport).NewClientConn(t.Context(), "http", h.addr)
 		h.must(err)
 		t.Cleanup(func() { _ = conn.Close() })
-		for range streams {
+		for i := range streams {
 			wg.Go(func() {
 				req, _ := http.NewRequest(method, h.url, nil)
-				if method == http.MethodPost {
+				want := http.StatusOK
+				if i%2 == 0 {
+					req.Host, req.Header = featuresHost, addFeatureHeaders(req.Header)
+				}
+				switch i % 10 {
+				case 0:
+					req.URL.Path = "/buffered"
+				case 2:
+					req.Method, want = http.MethodDelete, http.StatusUnauthorized
+					req.Header.Del("Cookie")
+				}
+				if req.Method == http.MethodPost {
 					req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(content)), int64(len(content))
 				}
 				res, err := conn.RoundTrip(req)
@@ -72,7 +100,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 					_ = res.Body.Close()
 				}
 				switch {
-				case err == nil && res.StatusCode == http.StatusOK:
+				case err == nil && res.StatusCode == want:
 					served.Add(1)
 				case err != nil && strings.Contains(err.Error(), "REFUSED_STREAM"):
 					refused.Add(1)
@@ -82,7 +110,11 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 			})
 		}
 	}
-	h.until("it reports the delay", func() bool { return h.finds("room") })
+	h.until("it reports the delay", func() bool {
+		return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool {
+			return f.Kind == "room" && strings.Contains(f.Text, "HTTP/2 requests")
+		})
+	})
 	peak := 0 // KiB
 	for _, source := range []string{"127.0.0.1", "127.0.0.2"} {
 		client := clientFrom(t, source, true)

@@ -53,6 +53,7 @@ var soakClients = []soakClient{
 	{"HTTP/2 with TLS", (*soakSession).request},
 	{"HTTP/2 with TLS", (*soakSession).request},
 	{"HTTP/2 with TLS", (*soakSession).abortRequest},
+	{"HTTP/2 with TLS", (*soakSession).requestLocalResponse},
 	{"gRPC", (*soakSession).call},
 	{"gRPC", (*soakSession).call},
 }
@@ -152,7 +153,12 @@ const (
 	abortDownload // after the first bytes
 )
 
-// exchange sends a random kind of request to a random farm. Even if the client aborts, all that it
+// soakSites are the hosts and paths under which the origins' pages appear.
+var soakSites = []struct{ host, prefix string }{
+	{"h1.test", ""}, {"h2c.test", ""}, {featuresHost, ""}, {featuresHost, "/prefix"}, {featuresHost, "/captures"},
+}
+
+// exchange sends a random kind of request to a random site. Even if the client aborts, all that it
 // has received must be right.
 func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint) error {
 	r := chaosResult{kind: &chaosKinds[rand.N(len(chaosKinds))], id: id}
@@ -162,11 +168,14 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 	if r.kind.body > 0 {
 		sent = chaosBody(id, r.kind.body)
 	}
-	req, err := http.NewRequestWithContext(ctx, r.kind.method, s.url+r.target(), bytes.NewReader(sent))
+	site := soakSites[rand.N(len(soakSites))]
+	req, err := http.NewRequestWithContext(ctx, r.kind.method, s.url+site.prefix+r.target(), bytes.NewReader(sent))
 	if err != nil {
 		return err
 	}
-	req.Host = []string{"h1.test", "h2c.test"}[rand.N(2)]
+	if req.Host = site.host; req.Host == featuresHost {
+		addFeatureHeaders(req.Header)
+	}
 	req.Header.Set("X-Id", id)
 	if r.kind.chunked {
 		req.ContentLength = -1
@@ -179,7 +188,7 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 		defer time.AfterFunc(rand.N(3*time.Millisecond), cancel).Stop()
 	}
 	fail := func(problem any) error {
-		return fmt.Errorf("%s to %s, abort point %d: %v", r.kind.name, req.Host, abort, problem)
+		return fmt.Errorf("%s to %s, abort point %d: %v", r.kind.name, req.Host+site.prefix, abort, problem)
 	}
 	res, err := s.http.Do(req)
 	if err != nil {
@@ -193,7 +202,7 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 	if abort == abortDownload {
 		body = io.MultiReader(io.LimitReader(body, 1000), iotest.ErrReader(context.Canceled))
 	}
-	got, err := io.ReadAll(body)
+	got, err := readDecoded(res, body)
 	switch r.err = err; {
 	case res.StatusCode != http.StatusOK:
 		return fail(fmt.Sprintf("%s: %s", res.Status, got))
@@ -212,7 +221,11 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 // upgrades.
 func (s *soakSession) useWebSocket(ctx context.Context, id string) (err error) {
 	if s.socket == nil {
-		if s.socket, _, err = websocket.Dial(ctx, s.url+"/chunks", &websocket.DialOptions{HTTPClient: s.http, Host: "h1.test"}); err != nil {
+		opts := &websocket.DialOptions{HTTPClient: s.http, Host: "h1.test"}
+		if rand.N(2) == 0 {
+			opts.Host, opts.HTTPHeader = featuresHost, addFeatureHeaders(http.Header{})
+		}
+		if s.socket, _, err = websocket.Dial(ctx, s.url+"/chunks", opts); err != nil {
 			return err
 		}
 	}

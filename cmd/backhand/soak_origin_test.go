@@ -34,14 +34,17 @@ func startSoakOrigins(t *testing.T) *soakOrigins {
 	}
 	pages := chaosHandler("soak", io.Discard)
 	web := &http.Server{Protocols: cleartextProtocols(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Upgrade") != "" {
+		switch {
+		case r.URL.Path == "/verify":
+			serveSoakAuth(w, r)
+		case r.Header.Get("Upgrade") != "":
 			echoWebSocket(w, r)
-		} else {
+		default:
 			pages.ServeHTTP(w, r)
 		}
 	})}
 	t.Cleanup(func() { _ = web.Close() })
-	for _, ln := range []net.Listener{listen("h1", "http"), listen("h2c", "h2c")} {
+	for _, ln := range []net.Listener{listen("h1", "http"), listen("h2c", "h2c"), listen("auth", "http")} {
 		go func() { _ = web.Serve(ln) }()
 	}
 	rpc, ln := grpc.NewServer(grpc.ForceServerCodec(bytesCodec{}), grpc.UnknownServiceHandler(echoGRPC)), listen("grpc", "h2c")

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"math"
+	"net"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -31,7 +32,7 @@ type soakCluster struct {
 	agents     []*installed
 	origins    *soakOrigins
 	config     string // common to all agents
-	listeners  string // of the front
+	frontOnly  string // its listeners and the routes with optional features
 	generation int    // of the configuration
 }
 
@@ -42,12 +43,14 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	}
 	front := c.agents[0]
 	load := &soakLoad{t: t, plainAddr: ownAddress(), tlsAddr: ownAddress(), roots: x509.NewCertPool()}
-	c.listeners = fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\n",
+	c.frontOnly = fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\nclient_ca = %[3]q\n",
 		load.plainAddr, load.tlsAddr, writeSoakCertificate(front, load.roots))
+	_, port, _ := net.SplitHostPort(load.tlsAddr)
+	c.frontOnly += strings.ReplaceAll(soakFeatureRoutes, "{port}", port)
 	for farm, url := range c.origins.urls {
 		c.config += fmt.Sprintf("[[serve]]\nfarm = %q\norigin = %q\nidle = \"300ms\"\n", farm, url)
 	}
-	c.config += "[proxy]\nconnect = \"10s\"\n[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + hopping(t, "1s") + unicastGossip(c.agents...)
+	c.config += "[proxy]\nconnect = \"10s\"\n" + featureSettings + "[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + hopping(t, "1s") + unicastGossip(c.agents...)
 	for _, h := range c.agents {
 		c.writeConfig(h)
 		h.start(fmt.Sprintf("export GOGC=%d", soakGCPercent))
@@ -76,7 +79,8 @@ func (c *soakCluster) writeConfig(h *installed) {
 	c.generation++
 	text := ""
 	if h == c.agents[0] {
-		text = c.listeners
+		text = c.frontOnly
+		writeFeatureFiles(h, c.generation)
 	}
 	for _, route := range []string{
 		"host = \"h1.test\"\nfarm = \"h1\"",
@@ -190,8 +194,8 @@ func (c *soakCluster) checkFlat(baseline []soakUsage) (usage []soakUsage) {
 	return usage
 }
 
-// TestSoak sends a mix of protocols through three agents, and checks every response. After each
-// round of load it compares the agents' resources with a baseline.
+// TestSoak sends a mix of protocols and optional features through three agents, and checks every
+// response. After each round of load it compares the agents' resources with a baseline.
 //
 // An upgrade resets the resources and would hide a leak. So upgrades end after the first quarter of
 // the rounds, and the same processes serve all the others.

@@ -1,0 +1,207 @@
+//go:build linux
+
+package main
+
+import (
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// featuresHost is the site that has the optional features in the soak and memory tests.
+const featuresHost = "features.test"
+
+// featureSettings belong in [proxy].
+const featureSettings = `trusted_proxies = ["127.0.0.0/8"]
+real_ip_header = "Forwarded"
+`
+
+// featureRules are the rules of a route that admit the requests from addFeatureHeaders. They need
+// the farm auth, which serveSoakAuth serves, and the files from writeFeatureFiles.
+const featureRules = `deny = ["{dir}/denied"]
+allow = ["10.0.0.0/8"]
+rate = "1000/s"
+burst = 2000
+request_headers = { X-Request-Id = "{id}" }
+response_headers = { X-Client = "{client}" }
+max_body = "10MiB"
+response_head = "5m"
+error_pages = { 4xx = "{dir}/error.html", 5xx = "{dir}/error.html" }
+intercept_errors = true
+compress = true
+compress_types = ["*/*"]
+compress_min_size = "500B"
+retry_on = [503]
+error_on = [503]
+hedge = true
+when_empty = "any"
+[route.forward_auth]
+url = "http://auth/verify"
+copy_headers = ["Remote-User"]
+login = "/login?to={uri}"
+request_headers = { X-Site = "{host}" }
+timeout = "5m"
+chain = ["auto"]
+allow_ambiguous_paths = true
+`
+
+// soakFeatureRoutes are the routes of the front for featuresHost. {port} is its TLS port.
+const soakFeatureRoutes = `[[route]]
+name = "features"
+host = "features.test"
+farm = "h1"
+chain = ["bySession", "byAge 6b", "byRandom", "addSession"]
+` + featureRules + `[[route]]
+host = "features.test"
+path = "/prefix"
+to = "http://h2c/"
+inherit = true
+buffer = true
+[[route]]
+host = "features.test"
+host_regex = '^features\.'
+path_regex = '^/captures/(.*)'
+to = "http://h1/{path.1}"
+inherit = true
+[[route]]
+host = "features.test"
+files = ["*.bak"]
+when = 'method == "GET"'
+answer = 404
+error_pages = { 404 = "{dir}/error.html" }
+[[route]]
+host = "features.test"
+path = "/loop"
+redirect = "/loop"
+[[route]]
+host = "features.test"
+path = "/password"
+users = "{dir}/users"
+answer = 204
+[[route]]
+host = "features.test"
+path = "/certificate"
+listen = [{port}]
+client_cert = true
+answer = 204
+`
+
+// writeFeatureFiles writes the files for the features. The deny list differs by generation.
+func writeFeatureFiles(h *installed, generation int) {
+	var denied strings.Builder
+	for i := range 2000 {
+		fmt.Fprintf(&denied, "11.%d.%d.%d\n", generation%256, i>>7, i<<1&255|1)
+	}
+	for name, text := range map[string]string{
+		"denied":     denied.String(),
+		"error.html": strings.Repeat("<p>Sorry.</p>\n", 5000),
+		"users":      "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n", // the password is "secret"
+	} {
+		h.must(os.WriteFile(filepath.Join(h.dir, name), []byte(text), 0o600))
+	}
+}
+
+// soakAuthPage is the body with which the authentication service rejects a request.
+var soakAuthPage = make([]byte, 600_000)
+
+// serveSoakAuth admits the requests with a session.
+func serveSoakAuth(w http.ResponseWriter, r *http.Request) {
+	if _, err := r.Cookie("session"); err != nil {
+		w.WriteHeader(http.StatusUnauthorized)
+		_, _ = w.Write(soakAuthPage)
+		return
+	}
+	w.Header().Set("Remote-User", "ann")
+	w.Header().Set("Set-Cookie", "session=renewed")
+}
+
+// addFeatureHeaders makes a request come from a new client, who has a session and accepts a
+// compressed response.
+func addFeatureHeaders(h http.Header) http.Header {
+	h.Set("Forwarded", fmt.Sprintf("for=10.%d.%d.%d;proto=https", rand.N(256), rand.N(256), rand.N(256)))
+	h.Set("Cookie", "session=1")
+	h.Set("Accept-Encoding", []string{"gzip", "zstd"}[rand.N(2)])
+	return h
+}
+
+// readDecoded reads the body of res from r, and decompresses it.
+func readDecoded(res *http.Response, r io.Reader) (_ []byte, err error) {
+	switch coding := res.Header.Get("Content-Encoding"); {
+	case res.Request.Method == http.MethodHead:
+	case coding == "gzip":
+		if r, err = gzip.NewReader(r); err != nil {
+			return nil, err
+		}
+	case coding == "zstd":
+		d, _ := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
+		defer d.Close()
+		r = d
+	}
+	return io.ReadAll(r)
+}
+
+// requestLocalResponse sends a request to which the front responds itself.
+func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error {
+	requests := []struct {
+		path, header, value string
+		status              int
+	}{
+		{"/", "Forwarded", "for=192.0.2.1", 403},
+		{"/", "Cookie", "", 401},
+		{"/", "Sec-Fetch-Mode", "navigate", 302},
+		{"/a.bak", "Cookie", "", 404},
+		{"/loop", "Cookie", "", 308},
+		{"/password", "Authorization", "Basic YW5uOnNlY3JldA==", 204},
+		{"/password", "Authorization", "Basic YW5uOndyb25n", 401},
+		{"/certificate", "Cookie", "", 403},
+	}
+	r := requests[rand.N(len(requests))]
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+r.path, nil)
+	if err != nil {
+		return err
+	}
+	req.Host = featuresHost
+	addFeatureHeaders(req.Header).Del("Cookie")
+	req.Header.Set("Sec-Fetch-Mode", "cors")
+	req.Header.Set(r.header, r.value)
+	res, err := s.http.Transport.RoundTrip(req) // follows no redirect
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != r.status {
+		return fmt.Errorf("%+v: got %s, %v", r, res.Status, err)
+	}
+	return nil
+}
+
+// A feature that the soak test lacks could leak unnoticed. The configuration reference lists all
+// settings, which a test of package config ensures.
+func TestSoakUsesEveryRouteSetting(t *testing.T) {
+	reference, err := os.ReadFile("../../contrib/docs/configuration.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, routes, _ := strings.Cut(string(reference), "\n## `[[route]]`\n")
+	routes, _, _ = strings.Cut(routes, "\n## ")
+	settings := regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(routes, -1)
+	if !slices.ContainsFunc(settings, func(m []string) bool { return m[1] == "copy_headers" }) {
+		t.Fatalf("found only the settings %q", settings)
+	}
+	for _, m := range settings {
+		if !strings.Contains(soakFeatureRoutes, "\n"+m[1]+" = ") && !strings.Contains(soakFeatureRoutes, "[route."+m[1]+"]") {
+			t.Errorf("add the route setting %s to soakFeatureRoutes", m[1])
+		}
+	}
+}
