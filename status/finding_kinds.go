@@ -214,7 +214,7 @@ var findingKinds = []findingKind{
 	{
 		name: "room",
 		meaning: "Connections or HTTP/2 requests were delayed or rejected because of the file " +
-			"descriptor or memory limit.",
+			"descriptor or memory limit, or a feature used up its share of the memory.",
 		fix: "Raise the limit. See [limits](limits.md).",
 	},
 	{
