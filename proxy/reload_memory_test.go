@@ -55,7 +55,7 @@ func (l *lab) startLongRequest(dir, kind string, http2 bool) {
 		go func() { _, _ = sender.Write(make([]byte, 100_000)) }()
 	}
 	go func() { _, _ = tr.RoundTrip(req) }()
-	time.Sleep(100 * time.Millisecond)
+	time.Sleep(20 * time.Millisecond) // in total less than the beats that a member may miss
 }
 
 // newLargeSite returns a site, and a function that lists its large parts that are still in memory.
@@ -117,9 +117,11 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 				t.Fatalf("%d requests are open, want %d", h.InFlight(), open)
 			}
 		}
-		runtime.GC()
-		runtime.GC() // empties the pools
 		for request, parts := range retained {
+			// Two cycles empty the pools. A cycle that scans a stack conservatively may need another.
+			for i := 0; i < 10 && parts() != nil; i++ {
+				runtime.GC()
+			}
 			if list := parts(); list != nil {
 				t.Errorf("%s retains %q", request, list)
 			}
