@@ -143,7 +143,7 @@ func (x *exchange) release() {
 		x.h1.release()
 	}
 	x.at.body.reset()
-	x.at.x = nil
+	x.at.x, x.site = nil, nil // an idle connection may still point to the exchange
 	putResponse(x.res)
 	x.h.exchangePool.Put(x)
 }

@@ -118,8 +118,7 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 			}
 		}
 		for request, parts := range retained {
-			// Two cycles empty the pools. A cycle that scans a stack conservatively may need another.
-			for i := 0; i < 10 && parts() != nil; i++ {
+			for i := 0; i < 10 && parts() != nil; i++ { // it takes two cycles to empty the pools
 				runtime.GC()
 			}
 			if list := parts(); list != nil {
@@ -127,4 +126,12 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An exchange that only reads an HTTP/2 preface or a malformed request has the whole site.
+func TestReleasedExchangeHoldsNoSite(t *testing.T) {
+	x := explaining(t).newExchange()
+	if x.release(); x.site != nil {
+		t.Error("the pooled exchange retains its site")
+	}
 }
