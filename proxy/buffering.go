@@ -126,8 +126,11 @@ func (x *exchange) relayBuffered(out filter.Body) {
 	x.body.stopPump()
 	x.at.closeConn()
 
-	err := cmp.Or(<-sent, readErr)
-	if err == nil {
+	err := <-sent
+	if err == nil && readErr != nil {
+		_ = out.Flush() // the client gets all that the member has sent
+	}
+	if err = cmp.Or(err, readErr); err == nil {
 		err = out.Finish(trailers)
 	}
 	if x.updateNow(); err != nil {
@@ -152,7 +155,7 @@ func (x *exchange) readIntoPipe(pipe *spool.Pipe) error {
 		if m.ReleaseIfEmpty(); filled && !m.Buffered() {
 			m.Reserve(bulkReadSize)
 		}
-		if err := x.readMoreBody(); err != nil {
+		if err := x.readMoreBody(nil); err != nil {
 			return err
 		}
 	}
@@ -172,10 +175,11 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe, out filter.Body) (err error) {
 			x.timeouts.waker.wake()
 		}
 	}()
+	delay := newFlushDelay(out, bufferedFlush)
+	if err := out.Flush(); err != nil { // the headers
+		return err
+	}
 	for {
-		if err := out.Flush(); err != nil {
-			return err
-		}
 		block, err := pipe.Next()
 		if err == io.EOF {
 			return nil
@@ -184,6 +188,14 @@ func (x *exchange) sendFromPipe(pipe *spool.Pipe, out filter.Body) (err error) {
 		}
 		err = out.Write(block.Data())
 		if block.Release(); err != nil {
+			return err
+		}
+		if delay == nil {
+			err = out.Flush()
+		} else if wait := delay.remaining(x.h.cfg.Now()); wait <= 0 || !pipe.Wait(wait) {
+			err = delay.flush()
+		}
+		if err != nil {
 			return err
 		}
 	}

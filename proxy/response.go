@@ -15,6 +15,7 @@ import (
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/h2c"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/socket"
@@ -65,6 +66,11 @@ func (x *exchange) relay() {
 	}
 	buffered := x.shouldBufferResponse() // before the route can remove X-Accel-Buffering
 	out, err := x.sendHeader(filter.FromMember, nil)
+	encoder, isEncoder := out.(filter.Encoder)
+	if isEncoder {
+		defer encoder.Release()
+		x.at.chargeStream(encoder.Memory())
+	}
 	if err == nil && buffered {
 		x.relayBuffered(out)
 		return
@@ -76,7 +82,20 @@ func (x *exchange) relay() {
 		err = out.Finish(x.responseTrailers())
 	}
 	if err = x.endAttempt(err); err != nil {
+		if isEncoder && failure.ReasonOf(err) == failure.IncompleteResponse {
+			_ = out.Flush() // the client gets all that the member has sent
+		}
 		x.abortResponse(err)
+	}
+}
+
+// chargeStream adds n bytes to the memory of the client's HTTP/2 stream, if it has one.
+func (at *attempt) chargeStream(n int) {
+	if at.dest.H2C {
+		n += h2c.StreamMemory // see chargeH2CStream
+	}
+	if at.x.isHTTP2 {
+		at.x.h2.stream.SetHandlerMemory(n)
 	}
 }
 
@@ -172,6 +191,7 @@ const (
 func (x *exchange) relayBody(out filter.Body) error {
 	at := &x.at
 	_, direct := out.(*clientBody) // no filter wraps the body
+	delay := newFlushDelay(out, streamedFlush)
 	for bulkMode := false; ; {
 		m := at.conn
 		p, err := at.body.next(&m.Stream, bulkReadSize)
@@ -191,9 +211,9 @@ func (x *exchange) relayBody(out filter.Body) error {
 		if at.body.done() {
 			return nil
 		}
-		// While more data is ready, coalesce it. Larger blocks compress better, and larger HTTP/2
-		// frames save TLS records and system calls.
-		if coalesce := (!direct || bulkMode && x.isHTTP2) && at.hasMoreData(); !coalesce {
+		// While more data is ready, coalesce it. Larger HTTP/2 frames save TLS records and system
+		// calls. An encoder is flushed by readMoreBody.
+		if coalesce := delay != nil || bulkMode && x.isHTTP2 && at.hasMoreData(); !coalesce {
 			if err := out.Flush(); err != nil {
 				return err
 			}
@@ -212,18 +232,30 @@ func (x *exchange) relayBody(out filter.Body) error {
 			m.Reserve(x.bulkBufferSize())
 		}
 		bulkMode = false
-		if err := x.readMoreBody(); err != nil {
+		if err := x.readMoreBody(delay); err != nil {
 			return err
 		}
 	}
 }
 
-func (x *exchange) readMoreBody() error {
+// readMoreBody waits for more of the body. It flushes delay, which may be nil, when that is due.
+func (x *exchange) readMoreBody(delay *flushDelay) error {
 	m := x.at.conn
 	now := x.updateNow()
-	x.timeouts.startPhase(now, x.site.ResponseIdle)
 	x.at.recordRead(now)
-	err := x.readMember(m, now)
+	var err error
+	if delay != nil {
+		if err = delay.readBeforeFlush(m, now); socket.TimedOut(err) {
+			if err := delay.flush(); err != nil {
+				return err
+			}
+			now = x.updateNow()
+		}
+	}
+	if delay == nil || socket.TimedOut(err) {
+		x.timeouts.startPhase(now, x.site.ResponseIdle)
+		err = x.readMember(m, now)
+	}
 	switch {
 	case err == nil:
 		return nil

@@ -8,9 +8,9 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// EditHeaders changes the headers of a final response for compression. It returns the coding to
-// apply to the body, or "". If it changes the length, it also changes res.Framing.
-func (s *Settings) EditHeaders(req *h1.Request, res *h1.Response) (coding string) {
+// ChooseCoding returns the coding for a final response, or "". It makes only the changes to the
+// headers that are right even if the body is then sent uncompressed.
+func (s *Settings) ChooseCoding(req *h1.Request, res *h1.Response) (coding string) {
 	if res.Status == 304 {
 		s.editNotModified(req, res)
 		return ""
@@ -24,6 +24,11 @@ func (s *Settings) EditHeaders(req *h1.Request, res *h1.Response) (coding string
 	if coding = s.Negotiate(req); coding == "" || isPartial {
 		return "" // ranges refer to the uncompressed body
 	}
+	return coding
+}
+
+// SetCoding changes the headers and framing of res to those of the compressed body.
+func SetCoding(res *h1.Response, coding string) {
 	res.Fields = slices.DeleteFunc(res.Fields, func(f h1.Field) bool {
 		return headers.EqualFold(f.Name, "Accept-Ranges")
 	})
@@ -32,7 +37,6 @@ func (s *Settings) EditHeaders(req *h1.Request, res *h1.Response) (coding string
 	}
 	headers.Add(res, "Content-Encoding", coding)
 	res.Framing, res.Length = h1.FramingChunked, -1
-	return coding
 }
 
 // editNotModified makes a 304 agree with the stored response, whose headers it updates.
@@ -95,8 +99,15 @@ func markETag(tag []byte, coding string) []byte {
 	return slices.Concat(weakPrefix, tag[:len(tag)-1], []byte(etagSuffix(coding)))
 }
 
-// RestoreETags returns the value of f, an If-Match or If-None-Match header of req, with the
-// member's own entity tags.
+// HasETags reports whether a request header can hold entity tags to restore. If is the conditional
+// header of WebDAV (RFC 4918, section 10.4).
+func HasETags(name []byte) bool {
+	return headers.EqualFold(name, "If") || headers.EqualFold(name, "If-Match") ||
+		headers.EqualFold(name, "If-None-Match")
+}
+
+// RestoreETags returns the value of f, a header of req that HasETags selects, with the member's own
+// entity tags.
 func (s *Settings) RestoreETags(req *h1.Request, f *h1.Field) []byte {
 	isRead := req.MethodID == h1.MethodGet || req.MethodID == h1.MethodHead
 	if f.ID == h1.IfNoneMatch && isRead {
@@ -109,7 +120,8 @@ func (s *Settings) RestoreETags(req *h1.Request, f *h1.Field) []byte {
 	return unmarkETags(unmarkETags(f.Value, Gzip), Zstd)
 }
 
-// unmarkETags undoes markETag in a list of tags. Some clients remove the W/ themselves.
+// unmarkETags undoes markETag in a list of tags. Some clients remove the W/ themselves. The list
+// may be an If header, whose URLs and lock tokens cannot contain quotes.
 func unmarkETags(list []byte, coding string) []byte {
 	var out []byte
 	for suffix := []byte(etagSuffix(coding)); ; {

@@ -2,6 +2,7 @@ package compression
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
 
 	"backhand/proxy/h1"
@@ -40,7 +41,8 @@ func FuzzNegotiate(f *testing.F) {
 func TestUnmarkETags(t *testing.T) {
 	for list, want := range map[string]string{
 		`*`: `*`, `W/"a"`: `W/"a"`, `"a-gzip"`: `"a-gzip"`, `-bh-gzip"`: `-bh-gzip"`, `"a-bh-gzip"`: `"a"`,
-		`W/"w", W/"a,b-bh-gzip",W/"c-bh-zstd", W/"-bh-gzip"`: `W/"w", "a,b",W/"c-bh-zstd", ""`,
+		`W/"w", W/"a,b-bh-gzip",W/"c-bh-zstd", W/"-bh-gzip"`:                   `W/"w", "a,b",W/"c-bh-zstd", ""`,
+		`</a-bh-gzip> (<urn:W/> [W/"a]-bh-gzip"]) (Not [W/"w"] ["b-bh-gzip"])`: `</a-bh-gzip> (<urn:W/> ["a]"]) (Not [W/"w"] ["b"])`,
 	} {
 		if got := unmarkETags([]byte(list), Gzip); string(got) != want {
 			t.Errorf("%s: got %s, want %s", list, got, want)
@@ -55,6 +57,11 @@ func FuzzETags(f *testing.F) {
 		tag := []byte(`"` + string(bytes.ReplaceAll(text, []byte(`"`), nil)) + `"`)
 		if got := unmarkETags(markETag(tag, Gzip), Gzip); !bytes.Equal(got, tag) {
 			t.Errorf("%s became %s", tag, got)
+		}
+		const ifHeader = `</a> (<urn:uuid:1> [%s]) (Not [W/"w"] [%[1]s])`
+		got := unmarkETags(fmt.Appendf(nil, ifHeader, markETag(tag, Gzip)), Gzip)
+		if want := fmt.Sprintf(ifHeader, tag); string(got) != want {
+			t.Errorf("%s became %s", want, got)
 		}
 	})
 }

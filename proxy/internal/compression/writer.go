@@ -1,9 +1,9 @@
 // Package compression compresses responses with gzip or zstd: it negotiates the coding, changes the
 // headers, and encodes the body.
 //
-// A body is encoded in blocks that do not refer to each other. So a response needs an encoder only
-// while the CPU works on a block, and neither idle streams nor slow clients hold one. There are at
-// most GOMAXPROCS encoders in use. The blocks form a single gzip member or zstd frame, because some
+// A body has one streaming encoder, and a memory budget limits the number of encoders. If they are
+// scarce, a long-lived response gives up its encoder and continues with the uncompressed blocks
+// that both formats have. The body is always a single gzip member or zstd frame, because some
 // clients stop decoding after the first one.
 package compression
 
@@ -11,22 +11,20 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
-	"runtime"
+	"io"
+	"slices"
 	"sync"
+	"time"
 
-	"github.com/klauspost/compress/flate"
-	"github.com/klauspost/compress/zstd"
+	"backhand/proxy/internal/memory"
 )
 
-// The content codings.
-const (
-	Gzip = "gzip"
-	Zstd = "zstd"
-)
+// OutputMemory estimates the output that a Writer holds for a slow client, even after it has given
+// up its encoder.
+const OutputMemory = 64 << 10
 
-// blockSize is the most input that is encoded at once, and the zstd window. Browsers reject windows
-// above 8 MiB (RFC 9659).
-const blockSize = 64 << 10
+// stepSize is the most input that is encoded at once, and the least output that is sent unflushed.
+const stepSize = 16 << 10
 
 var (
 	// RFC 1952, section 2.3: deflate, no flags or time, unknown operating system.
@@ -34,138 +32,176 @@ var (
 	// RFC 8878, section 3.1.1: no size, checksum or dictionary, and a window of 2^(10+6) bytes.
 	zstdHeader = []byte{0x28, 0xb5, 0x2f, 0xfd, 0, 6 << 3}
 
-	deflateLastBlock = []byte{3, 0}    // empty
-	zstdLastBlock    = []byte{1, 0, 0} // empty
-)
-
-var (
-	encoderSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
-
-	// The constructors fail only for invalid options.
-	deflaters = sync.Pool{New: func() any {
-		e, _ := flate.NewWriter(nil, flate.DefaultCompression)
-		return e
-	}}
-	zstdEncoders = sync.Pool{New: func() any {
-		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(blockSize),
-			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
-		return e
-	}}
 	buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 )
 
-// Writer encodes one body. After Flush it holds no buffer, so an abandoned Writer needs no cleanup.
+// output collects the bytes that are ready to be sent. It holds no buffer while there are none.
+type output struct{ buf *bytes.Buffer }
+
+func (o *output) Write(p []byte) (int, error) {
+	if o.buf == nil {
+		o.buf = buffers.Get().(*bytes.Buffer)
+	}
+	return o.buf.Write(p)
+}
+
+// Writer encodes one body. The caller must call Close or Release.
 type Writer struct {
-	coding  string
-	send    func([]byte) error
-	pending *bytes.Buffer // less than a block of input; nil if there is none
-	started bool
-	crc     uint32 // of the input, for gzip
-	size    uint32 // likewise, modulo 2^32
+	coding string
+	share  *memory.Share
+	send   func([]byte) error
+
+	mu        sync.Mutex  // not held during send, so that a stalled client can lose its encoder
+	encoder   encoder     // nil once it is released
+	lease     *time.Timer // calls renewLease
+	out       *output     // separate, because an idle encoder still refers to it
+	unflushed bool        // the encoder holds input
+	size      int64       // of the input
+	crc       uint32      // likewise, for gzip
+	err       error       // ends the body
 }
 
-// NewWriter returns a writer for Gzip or Zstd. send receives the output and must not retain it.
-func NewWriter(coding string, send func([]byte) error) *Writer {
-	return &Writer{coding: coding, send: send}
+// NewWriter returns a writer for Gzip or Zstd, or nil if share has no memory for an encoder. length
+// is the body's, or -1 if unknown. send receives the output and must not retain it.
+func NewWriter(coding string, length int64, share *memory.Share, send func([]byte) error) *Writer {
+	pool := encoderPools[coding]
+	if !reserveEncoder(share, pool.size, length) {
+		return nil
+	}
+	w := &Writer{coding: coding, share: share, send: send, encoder: pool.Get().(encoder), out: new(output)}
+	w.encoder.Reset(w.out)
+	if coding == Gzip {
+		_, _ = w.out.Write(gzipHeader)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lease = time.AfterFunc(leaseTime, w.renewLease)
+	return w
 }
 
-// Write adds p to the body, and sends each block that it completes.
+// Write adds p to the body.
 func (w *Writer) Write(p []byte) error {
-	for len(p) > 0 {
-		if w.pending == nil {
-			w.pending = buffers.Get().(*bytes.Buffer)
-		}
-		n := min(len(p), blockSize-w.pending.Len())
-		w.pending.Write(p[:n])
-		if p = p[n:]; w.pending.Len() == blockSize {
-			if err := w.Flush(); err != nil {
-				return err
-			}
+	for part := range slices.Chunk(p, stepSize) {
+		if err := w.encodeAndSend(stepSize, func() error { return w.encode(part) }); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
 // Flush sends all input so far, in a form that the client can decode at once.
-func (w *Writer) Flush() error {
-	if w.pending == nil {
-		return nil
-	}
-	return w.sendPending(false)
-}
+func (w *Writer) Flush() error { return w.encodeAndSend(0, w.flushEncoder) }
 
 // Close ends a complete body. Without it, decoders report the body as truncated.
-func (w *Writer) Close() error { return w.sendPending(true) }
+func (w *Writer) Close() error { return w.encodeAndSend(0, w.encodeEnd) }
 
-func (w *Writer) sendPending(last bool) error {
-	out := buffers.Get().(*bytes.Buffer)
-	defer releaseBuffer(out)
-	switch {
-	case w.started:
-	case w.coding == Gzip:
-		out.Write(gzipHeader)
-	default:
-		out.Write(zstdHeader)
-	}
-	w.started = true
-	if in := w.pending; in != nil {
-		w.pending = nil
-		err := w.encodeBlock(out, in.Bytes())
-		if releaseBuffer(in); err != nil {
-			return err
-		}
-	}
-	switch {
-	case !last:
-	case w.coding == Gzip:
-		out.Write(deflateLastBlock)
-		out.Write(binary.LittleEndian.AppendUint32(out.AvailableBuffer(), w.crc))
-		out.Write(binary.LittleEndian.AppendUint32(out.AvailableBuffer(), w.size))
-	default:
-		out.Write(zstdLastBlock)
-	}
-	return w.send(out.Bytes())
+// Release abandons the body, unless it is complete. It may be called at any time.
+func (w *Writer) Release() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.releaseEncoder()
+	w.err = io.ErrClosedPipe
 }
 
-func releaseBuffer(b *bytes.Buffer) {
-	b.Reset()
-	buffers.Put(b)
-}
-
-// encodeBlock appends the encoding of in to out. It waits only for other blocks to be encoded.
-func (w *Writer) encodeBlock(out *bytes.Buffer, in []byte) error {
-	encoderSlots <- struct{}{}
-	defer func() { <-encoderSlots }()
-	if w.coding == Zstd {
-		return appendZstdBlock(out, in)
+// encodeAndSend runs encode under the lock, and sends the output if it has at least minSize bytes.
+func (w *Writer) encodeAndSend(minSize int, encode func() error) error {
+	buf, err := w.takeOutput(minSize, encode)
+	if buf != nil {
+		err = w.send(buf.Bytes())
+		buf.Reset()
+		buffers.Put(buf)
 	}
-	w.crc, w.size = crc32.Update(w.crc, crc32.IEEETable, in), w.size+uint32(len(in))
-	e := deflaters.Get().(*flate.Writer)
-	defer deflaters.Put(e)
-	e.Reset(out)
-	if _, err := e.Write(in); err != nil {
-		return err
-	}
-	return e.Flush() // ends at a byte boundary, where another encoder can continue
-}
-
-// appendZstdBlock encodes in as the first block of a frame, and appends only that block.
-//
-// The block is valid after others only if it does not use the initial repeat offsets of a frame.
-// The library never does, because it may store any block raw. The tests check that.
-func appendZstdBlock(out *bytes.Buffer, in []byte) error {
-	e := zstdEncoders.Get().(*zstd.Encoder)
-	defer zstdEncoders.Put(e)
-	start := out.Len()
-	e.Reset(out)
-	if _, err := e.Write(in); err != nil {
-		return err
-	}
-	if err := e.Flush(); err != nil {
-		return err
-	}
-	frame := out.Bytes()[start:]
-	block, err := new(zstd.Header).DecodeAndStrip(frame)
-	out.Truncate(start + copy(frame, block))
 	return err
+}
+
+func (w *Writer) takeOutput(minSize int, encode func() error) (buf *bytes.Buffer, _ error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err == nil {
+		w.err = encode()
+	}
+	if w.err == nil && w.out.buf != nil && w.out.buf.Len() >= minSize {
+		buf, w.out.buf = w.out.buf, nil
+	}
+	return buf, w.err
+}
+
+// renewLease keeps the encoder for another leaseTime, or gives it up.
+func (w *Writer) renewLease() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case w.encoder == nil:
+	case mayRenewLease(w.share):
+		w.lease.Reset(leaseTime)
+	default:
+		if w.err == nil {
+			w.err = w.flushEncoder()
+		}
+		if w.coding == Zstd && w.size == 0 { // the encoder writes its header with the first block
+			_, _ = w.out.Write(zstdHeader)
+		}
+		w.releaseEncoder()
+	}
+}
+
+// The methods below require w.mu.
+
+func (w *Writer) releaseEncoder() {
+	if w.encoder != nil {
+		pool := encoderPools[w.coding]
+		w.lease.Stop()
+		pool.Put(w.encoder)
+		w.share.Release(pool.size)
+		w.encoder = nil
+	}
+}
+
+func (w *Writer) encode(p []byte) error {
+	if w.size += int64(len(p)); w.coding == Gzip {
+		w.crc = crc32.Update(w.crc, crc32.IEEETable, p)
+	}
+	if w.encoder == nil {
+		w.writeRawBlock(p, 0)
+		return nil
+	}
+	w.unflushed = true
+	_, err := w.encoder.Write(p)
+	return err
+}
+
+// flushEncoder ends the current block at a byte boundary.
+func (w *Writer) flushEncoder() error {
+	if !w.unflushed {
+		return nil
+	}
+	w.unflushed = false
+	return w.encoder.Flush()
+}
+
+func (w *Writer) encodeEnd() (err error) {
+	if w.encoder != nil {
+		err, w.unflushed = w.encoder.Close(), false
+		w.releaseEncoder()
+	} else {
+		w.writeRawBlock(nil, lastBlock)
+	}
+	if w.coding == Gzip {
+		trailer := binary.LittleEndian.AppendUint32(make([]byte, 0, 8), w.crc)
+		_, _ = w.out.Write(binary.LittleEndian.AppendUint32(trailer, uint32(w.size)))
+	}
+	return err
+}
+
+// lastBlock is the flag of the final block in both formats.
+const lastBlock = 1
+
+// writeRawBlock writes up to stepSize bytes as an uncompressed block.
+func (w *Writer) writeRawBlock(p []byte, flags byte) {
+	if n := len(p); w.coding == Gzip { // RFC 1951, section 3.2.4
+		_, _ = w.out.Write([]byte{flags, byte(n), byte(n >> 8), ^byte(n), ^byte(n >> 8)})
+	} else { // RFC 8878, section 3.1.1.2
+		_, _ = w.out.Write([]byte{flags | byte(n<<3), byte(n >> 5), byte(n >> 13)})
+	}
+	_, _ = w.out.Write(p)
 }

@@ -6,9 +6,14 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
+
+	"backhand/proxy/internal/memory"
 )
 
 // decode returns as much as can be decoded. Like some clients, it reads only one gzip member.
@@ -29,72 +34,140 @@ func decode(coding string, data []byte) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// checkRoundTrip flushes after each part, and returns the compressed size by coding.
-func checkRoundTrip(t *testing.T, parts ...[]byte) map[string]int {
-	sizes := map[string]int{}
+func appendTo(out *bytes.Buffer) func([]byte) error {
+	return func(p []byte) error {
+		_, err := out.Write(p)
+		return err
+	}
+}
+
+func discard([]byte) error { return nil }
+
+// checkRoundTrip flushes after each part. The writer loses its encoder at step loseAt: step 2i
+// precedes the Write of part i, step 2i+1 its Flush, and the last step precedes Close.
+func checkRoundTrip(t *testing.T, loseAt int, parts ...[]byte) {
 	for _, coding := range []string{Gzip, Zstd} {
 		var out bytes.Buffer
-		w := NewWriter(coding, func(p []byte) error {
-			if len(encoderSlots) > 0 {
-				t.Error("an encoder is held while the client is written to")
-			}
-			_, err := out.Write(p)
-			return err
-		})
-		for _, p := range parts {
-			if w.Write(p) != nil || w.Flush() != nil || w.pending != nil {
-				t.Fatalf("%s: Flush failed or kept a buffer", coding)
+		budget := memory.NewBudget(0)
+		w := NewWriter(coding, -1, &budget.Encoders, appendTo(&out))
+		step := func(n int) {
+			if n == loseAt {
+				budget.SetTotal(1)
+				w.renewLease()
 			}
 		}
-		want := bytes.Join(parts, nil)
-		if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || err == nil && len(want) > 0 {
-			t.Errorf("%s before Close: %d of %d bytes, and error %v", coding, len(got), len(want), err)
+		var want []byte
+		for i, p := range parts {
+			step(2 * i)
+			err := w.Write(p)
+			step(2*i + 1)
+			if err != nil || w.Flush() != nil || w.out.buf != nil {
+				t.Fatalf("%s, step %d: Flush failed or kept a buffer", coding, loseAt)
+			}
+			want = append(want, p...)
+			if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || err == nil && len(want) > 0 {
+				t.Errorf("%s, step %d, before Close: %d of %d bytes, %v", coding, loseAt, len(got), len(want), err)
+			}
 		}
-		if err := w.Close(); err != nil {
-			t.Fatal(err)
+		step(2 * len(parts))
+		if err := w.Close(); err != nil || budget.Encoders.Used() != 0 {
+			t.Fatalf("%s, step %d: %v, with %d bytes reserved", coding, loseAt, err, budget.Encoders.Used())
 		}
-		if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || err != nil {
-			t.Errorf("%s: %d of %d bytes, and error %v", coding, len(got), len(want), err)
+		if got, err := decode(coding, out.Bytes()); !bytes.Equal(got, want) || err != nil || out.Len() == 0 {
+			t.Errorf("%s, step %d: %d of %d bytes, %v", coding, loseAt, len(got), len(want), err)
 		}
-		sizes[coding] = out.Len()
 	}
-	return sizes
 }
 
-func TestLongBodyShrinks(t *testing.T) {
-	var text []byte
-	for i := range 10_000 {
+func listItems(n int) (text []byte) {
+	for i := range n {
 		text = fmt.Appendf(text, "<li>item %d of the list</li>\n", i)
 	}
-	for coding, size := range checkRoundTrip(t, text) {
-		if size > len(text)/5 {
-			t.Errorf("%s: %d bytes became %d", coding, len(text), size)
-		}
-	}
+	return text
 }
 
-// A zstd frame starts with the repeat offsets 1, 4 and 8. Runs with these periods would tempt an
-// encoder to use them, which would corrupt a block that follows another.
-func TestBlocksAreIndependent(t *testing.T) {
-	random := rand.NewChaCha8([32]byte{})
-	r := rand.New(random)
-	var parts [][]byte
-	for range 500 {
-		var part []byte
-		for range 1 + r.IntN(8) {
-			unit := make([]byte, []int{1, 4, 8, 3, 17}[r.IntN(5)])
-			_, _ = random.Read(unit)
-			part = append(part, bytes.Repeat(unit, 1+r.IntN(40))...)
-		}
-		parts = append(parts, part)
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}
+
+func TestBodySurvivesLossOfEncoder(t *testing.T) {
+	parts := [][]byte{nil, listItems(2), listItems(2500), randomBytes(4*stepSize + 1), listItems(1)}
+	for loseAt := -1; loseAt <= 2*len(parts); loseAt++ {
+		checkRoundTrip(t, loseAt, parts...)
 	}
-	incompressible := make([]byte, 2*blockSize+1)
-	_, _ = random.Read(incompressible)
-	checkRoundTrip(t, append(parts, incompressible, make([]byte, blockSize), parts[0])...)
 }
 
 func FuzzWriter(f *testing.F) {
-	f.Add([]byte{}, []byte{})
-	f.Add([]byte("abcabcabcabcabcabcabcabcabc"), []byte("xaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"))
-	f.Fuzz(func(t *testing.T, a, b []byte) { checkRoundTrip(t, a, b, a) })
+	f.Add([]byte{}, []byte{}, byte(0))
+	f.Add([]byte{}, []byte{}, byte(7))
+	f.Add([]byte("abcabcabcabcabcabcabcabcabc"), []byte("xaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"), byte(3))
+	f.Fuzz(func(t *testing.T, a, b []byte, loseAt byte) { checkRoundTrip(t, int(loseAt%8), a, b, a) })
+}
+
+func TestEncodersFitTheirReservation(t *testing.T) {
+	liveHeap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	text := append(listItems(10_000), randomBytes(200_000)...)
+	for coding, pool := range encoderPools {
+		before := liveHeap()
+		w := NewWriter(coding, -1, &memory.NewBudget(0).Encoders, discard)
+		if err := w.Write(text); err != nil {
+			t.Fatal(err)
+		}
+		if used := liveHeap() - before; used > pool.size {
+			t.Errorf("%s uses %d bytes and reserves %d", coding, used, pool.size)
+		}
+		w.Release()
+	}
+	runtime.KeepAlive(text)
+}
+
+func TestLongResponsesLeaveEncodersForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		share := &memory.NewBudget(128 << 20).Encoders // 8 zstd encoders
+		open := func(length int64) (n int) {
+			for range 20 {
+				if w := NewWriter(Zstd, length, share, discard); w != nil {
+					t.Cleanup(w.Release)
+					n++
+				}
+			}
+			return n
+		}
+		if long, streams, short := open(maxShortBody+1), open(-1), open(maxShortBody); long != 6 || streams != 0 || short != 2 {
+			t.Errorf("%d long bodies, %d streams and %d short bodies got an encoder", long, streams, short)
+		}
+		refusals := share.Refusals()
+		time.Sleep(leaseTime)
+		synctest.Wait()
+		if share.Used() > share.Limit()/2 || share.Refusals() == refusals {
+			t.Errorf("long-lived responses hold %d bytes, with %d new refusals", share.Used(), share.Refusals()-refusals)
+		}
+	})
+}
+
+func TestOlderResponseGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		share := &memory.NewBudget(48 << 20).Encoders // half of it holds one zstd encoder
+		old := NewWriter(Zstd, -1, share, discard)
+		defer old.Release()
+		time.Sleep(time.Hour + leaseTime/2)
+		recent := NewWriter(Zstd, -1, share, discard)
+		defer recent.Release()
+		if share.Used() != 2*encoderPools[Zstd].size {
+			t.Fatal("a response lost its encoder without a shortage")
+		}
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if old.encoder != nil || recent.encoder == nil {
+			t.Error("the wrong response has the encoder")
+		}
+	})
 }

@@ -94,6 +94,14 @@ type Body interface {
 	Finish(trailers []h1.Field) error
 }
 
+// Encoder is a Body that holds resources, and whose output grows with each Flush. The proxy
+// therefore delays flushes briefly. It must be the outermost Body.
+type Encoder interface {
+	Body
+	Memory() int // estimates the bytes that it holds for a slow client
+	Release()    // is called when the response has ended, complete or not
+}
+
 // Explanation collects the descriptions of a hypothetical request's rules.
 type Explanation struct {
 	Request   *Request

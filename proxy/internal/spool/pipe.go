@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"backhand/proxy/internal/socket"
 )
@@ -78,6 +79,26 @@ func (p *Pipe) CloseWrite() {
 	defer p.mu.Unlock()
 	p.writeClosed = true
 	p.changed.Broadcast()
+}
+
+// Wait waits up to timeout until Next would not block, and reports whether that is the case.
+func (p *Pipe) Wait(timeout time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	expired := false
+	defer time.AfterFunc(timeout, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		expired = true
+		p.changed.Broadcast()
+	}).Stop()
+	for p.tail == nil && !p.writeClosed {
+		if expired {
+			return false
+		}
+		p.changed.Wait()
+	}
+	return true
 }
 
 // Next waits for data and returns the oldest part, in a buffer that the caller must release.

@@ -31,17 +31,17 @@ func (c Codings) settings(r *filter.Request) (s compression.Settings, ok bool) {
 	return s, len(c) > 0 && !headers.IsGRPC(&r.Head.Section)
 }
 
-// EditRequest restores the member's own entity tags in If-Match and If-None-Match.
+// EditRequest restores the member's own entity tags in conditional headers.
 func (c Codings) EditRequest(r *filter.Request, _ string, b []byte, from int) []byte {
-	if !r.Head.Has(h1.IfMatch) && !r.Head.Has(h1.IfNoneMatch) {
+	if !slices.ContainsFunc(r.Head.Fields, func(f h1.Field) bool { return compression.HasETags(f.Name) }) {
 		return b
 	}
 	s, ok := c.settings(r)
 	end := len(b) // the edited lines are appended, and then replace the original ones
 	for line := range bytes.Lines(b[from:end]) {
 		name, value, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\r\n")), []byte(": "))
-		if id := h1.IDOf(name); ok && (id == h1.IfMatch || id == h1.IfNoneMatch) {
-			b = h1.AppendField(b, name, s.RestoreETags(r.Head, &h1.Field{ID: id, Value: value}))
+		if ok && compression.HasETags(name) {
+			b = h1.AppendField(b, name, s.RestoreETags(r.Head, &h1.Field{ID: h1.IDOf(name), Value: value}))
 		} else {
 			b = append(b, line...)
 		}
@@ -49,13 +49,24 @@ func (c Codings) EditRequest(r *filter.Request, _ string, b []byte, from int) []
 	return append(b[:from], b[end:]...)
 }
 
-// EditResponse compresses a member's response.
+// EditResponse compresses a member's response, if an encoder is available.
 func (c Codings) EditResponse(r *filter.Request, res *filter.Response) {
-	if s, ok := c.settings(r); ok && res.Source == filter.FromMember {
-		if coding := s.EditHeaders(r.Head, res.Head); coding != "" && r.Head.MethodID != h1.MethodHead {
-			res.Body = &encoder{compression.NewWriter(coding, res.Body.Write), res.Body}
-		}
+	s, ok := c.settings(r)
+	if !ok || res.Source != filter.FromMember {
+		return
 	}
+	coding := s.ChooseCoding(r.Head, res.Head)
+	if coding == "" {
+		return
+	}
+	if r.Head.MethodID != h1.MethodHead {
+		w := compression.NewWriter(coding, res.Head.Length, &r.Memory.Encoders, res.Body.Write)
+		if w == nil {
+			return
+		}
+		res.Body = &encoder{w, res.Body}
+	}
+	compression.SetCoding(res.Head, coding)
 }
 
 // encoder compresses a body on its way to next.
@@ -63,6 +74,10 @@ type encoder struct {
 	*compression.Writer
 	next filter.Body
 }
+
+var _ filter.Encoder = (*encoder)(nil)
+
+func (e *encoder) Memory() int { return compression.OutputMemory }
 
 func (e *encoder) Flush() error {
 	if err := e.Writer.Flush(); err != nil {

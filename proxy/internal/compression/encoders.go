@@ -1,0 +1,80 @@
+package compression
+
+import (
+	"io"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/flate"
+	"github.com/klauspost/compress/zstd"
+
+	"backhand/proxy/internal/memory"
+)
+
+// The content codings.
+const (
+	Gzip = "gzip"
+	Zstd = "zstd"
+)
+
+// encoder is a streaming encoder of the library.
+type encoder interface {
+	io.WriteCloser
+	Flush() error
+	Reset(io.Writer)
+}
+
+// encoderPool holds the idle encoders of one coding.
+type encoderPool struct {
+	sync.Pool
+	size int64 // of an encoder and its output buffer, in bytes
+}
+
+// The constructors fail only for invalid options.
+var encoderPools = map[string]*encoderPool{
+	Gzip: {size: 1152 << 10, Pool: sync.Pool{New: func() any {
+		// Lower levels discard their history when fewer than 128 bytes are flushed. This one also
+		// comes closest to level 6 of zlib.
+		e, _ := flate.NewWriter(nil, 7)
+		return e
+	}}},
+	Zstd: {size: 2 << 20, Pool: sync.Pool{New: func() any {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow),
+			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+		return e
+	}}},
+}
+
+// zstdWindow is far below the 8 MiB that browsers accept (RFC 9659), to keep encoders small.
+const zstdWindow = 64 << 10
+
+const (
+	// maxShortBody is the longest body that may use the last quarter of the encoders' memory, which
+	// a burst of streams or downloads therefore cannot take.
+	maxShortBody = 256 << 10
+	// leaseTime is the interval at which a response must renew its claim to an encoder.
+	leaseTime = 500 * time.Millisecond
+)
+
+// reserveEncoder reserves size bytes for a body of the given length, which is -1 if unknown.
+func reserveEncoder(share *memory.Share, size, length int64) bool {
+	if isShort := length >= 0 && length <= maxShortBody; !isShort && share.Used()+size > share.Limit()/4*3 {
+		recordShortage(share)
+		return false
+	}
+	return share.Reserve(size)
+}
+
+// mayRenewLease reports whether a long-lived response may keep its encoder. Every older response
+// asks before a new one first does, so streams and stalled clients are the first to give way.
+func mayRenewLease(share *memory.Share) bool {
+	if share.Used() > share.Limit()/2 {
+		recordShortage(share)
+		return false
+	}
+	return true
+}
+
+// recordShortage makes a reservation that fails, because the agent reports those as a finding.
+func recordShortage(share *memory.Share) { share.Reserve(math.MaxInt64 / 2) }
