@@ -93,7 +93,10 @@ func readFile(file string) ([]byte, error) {
 
 // checkWritable checks write access to file or, if it does not exist, to its nearest ancestor.
 func checkWritable(file string) error {
-	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() {
+	if st, err := os.Stat(file); err == nil && !st.IsDir() { // also a pipe or a device
+		if st.Mode().Type() == fs.ModeSocket {
+			return fmt.Errorf("%s is a socket, which cannot be opened as a file", file)
+		}
 		if err := unix.Faccessat(unix.AT_FDCWD, file, unix.W_OK, unix.AT_EACCESS); err != nil {
 			return fmt.Errorf("write to %s: %w", file, err)
 		}

@@ -39,6 +39,7 @@ func (p *parser) readAccessLogPath(s *section) string {
 	text, ok := readPathSetting(s, "access", "/var/log/backhand/access.log")
 	switch {
 	case !ok || text == "" || text == "-":
+	case text == "/dev/stdout" || text == "/dev/stderr": // the agent uses its inherited descriptor
 	case !path.IsAbs(text):
 		p.Wrong(s.LineOf("access"),
 			`log.access is %q: use an absolute path, or "-" for standard output`, text)

@@ -96,8 +96,12 @@ func (u unopenedFile) Write([]byte) (int, error) { return 0, u.error }
 func (unopenedFile) Close() error { return nil }
 
 func (l *writer) open() (io.WriteCloser, error) {
-	if l.path == "-" {
+	// Opening a standard stream by name fails if it is the journal's socket or another user's pipe.
+	switch l.path {
+	case "-", "/dev/stdout":
 		return l.wrapStream(os.Stdout, nopCloser{os.Stdout}), nil
+	case "/dev/stderr":
+		return l.wrapStream(os.Stderr, nopCloser{os.Stderr}), nil
 	}
 	if err := os.MkdirAll(filepath.Dir(l.path), 0o750); err != nil {
 		return nil, err

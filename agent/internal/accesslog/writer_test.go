@@ -373,3 +373,16 @@ func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
 		t.Errorf("without a reader %+v, with one %+v", without.Findings, with.Findings)
 	}
 }
+
+// Under systemd, standard error is a socket, which cannot be opened by name.
+func TestStandardStreamsAreNotOpenedByName(t *testing.T) {
+	for path, want := range map[string]*os.File{"/dev/stdout": os.Stdout, "/dev/stderr": os.Stderr} {
+		out, err := (&writer{path: path}).open()
+		if stream, ok := out.(streamWriter); ok {
+			out = stream.WriteCloser
+		}
+		if err != nil || out != (nopCloser{want}) {
+			t.Errorf("%s: got %#v, %v", path, out, err)
+		}
+	}
+}
