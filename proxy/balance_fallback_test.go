@@ -229,7 +229,7 @@ func TestForwardToACompleteURL(t *testing.T) {
 			}
 			for name, want := range map[string]string{
 				"Host": sorryAddr, "X-Forwarded-For": clientAddr, "X-Forwarded-Host": "example.com", "X-Forwarded-Proto": "http",
-				"Cdn-Loop": h.pseudonym,
+				"Cdn-Loop": loopEntry("front"),
 			} {
 				if d := cmp.Diff([]string{want}, field(got.body, name)); d != "" {
 					t.Errorf("it got %s (-want +got):\n%s", name, d)

@@ -56,7 +56,7 @@ func TestTwoAgents(t *testing.T) {
 			}
 		}
 		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
-		if d := cmp.Diff([]string{front, www1}, field(got.body, "Cdn-Loop")); d != "" {
+		if d := cmp.Diff([]string{loopEntry("front") + ", " + loopEntry("www1")}, field(got.body, "Cdn-Loop")); d != "" {
 			t.Errorf("the origin sees CDN-Loop (-want +got):\n%s", d)
 		}
 		if via := field(got.body, "Via"); via != nil {
@@ -163,7 +163,7 @@ func TestForwardedRequestHeaders(t *testing.T) {
 			{
 				"what other proxies say of themselves", clientAddr,
 				[]string{"Via: 1.0 other (a, b)", "CDN-Loop: cdn; loops=1", "Connection: CDN-Loop"},
-				map[string][]string{"Via": {"1.0 other (a, b)"}, "Cdn-Loop": {"cdn; loops=1", headers.Pseudonym(idOf("front"))}},
+				map[string][]string{"Via": {"1.0 other (a, b)"}, "Cdn-Loop": {"cdn; loops=1, " + loopEntry("front")}},
 			},
 			{
 				"what CGI would take for the proxy that programs are to use", "192.0.2.9",

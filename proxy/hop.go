@@ -92,6 +92,9 @@ func (x *exchange) admitHop() error {
 	}
 	x.client.Client, x.client.Proto = x.hop.Client, x.hop.Proto
 	x.outcome.Hop, x.outcome.Client, x.outcome.Farm = true, x.hop.Client, x.hop.Farm
+	if err := checkLoop(x); err != nil {
+		return err
+	}
 	return x.checkMaxForwards()
 }
 

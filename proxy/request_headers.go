@@ -20,7 +20,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	hasPort := fromHop // the front has set it, unless its route removed it
 	for i := range req.Fields {
 		f := &req.Fields[i]
-		if f.Named && f.ID != h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
+		if f.Named || f.ID == h1.CDNLoop || !headers.PassesInRequest(f) || f.ID == h1.MaxForwards && req.MaxForwards >= 0 {
 			continue
 		}
 		if !fromHop && (f.ID.Forwarder() || f.ID == h1.Unknown && x.site.isClientIPHeader(f.Name)) &&
@@ -218,7 +218,7 @@ func (x *exchange) sendsVia(at *attempt) bool { return at.toAgent || x.site.Via 
 
 // appendLoopHeaders appends CDN-Loop and Via. The Forwarded header has been written already.
 func (x *exchange) appendLoopHeaders(b []byte, at *attempt) []byte {
-	b = h1.AppendField(b, "CDN-Loop", x.h.pseudonym)
+	b = headers.AppendCDNLoop(b, &x.req.Section, x.h.pseudonym, passOf(x))
 	if !x.sendsVia(at) {
 		return b
 	}

@@ -317,6 +317,9 @@ func (x *exchange) findRoute() error {
 	case rt == nil && x.site.defaultOrigin != nil:
 		x.outcome.Farm = x.site.defaultOrigin.Farm
 	}
+	if err := checkLoop(x); err != nil {
+		return err
+	}
 	if hasRules {
 		if err := x.applyRules(); err != nil {
 			return err

@@ -1,6 +1,8 @@
 package headers
 
 import (
+	"iter"
+	"slices"
 	"strings"
 
 	"backhand/gossip/node"
@@ -10,7 +12,7 @@ import (
 // To detect loops, each agent adds its pseudonym to several headers, since proxies differ in which
 // ones they forward:
 //
-//	CDN-Loop        always (RFC 8586)
+//	CDN-Loop        always (RFC 8586), with the Pass
 //	Forwarded: by=  by the first agent only
 //	Via             to other agents, and to web servers if Site.Via is set
 //
@@ -20,39 +22,88 @@ import (
 // Pseudonym returns a node's name in the loop detection headers.
 func Pseudonym(id node.ID) string { return "backhand-" + id.Short() }
 
-// HasLoop reports whether the request has already passed the node with this pseudonym.
-func HasLoop(s *h1.Section, name string) bool {
-	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) {
-		return false
+// MaxPasses is how often one request may pass through an agent.
+const MaxPasses = 8
+
+// A Pass identifies the listener on which an agent received a request and the farm to which it
+// sent it. It is a hash, so that members learn neither.
+type Pass [8]byte
+
+const passParameter = "pass="
+
+// NewPass returns the pass from a listener to a farm.
+func NewPass(listener, farm string) (p Pass) {
+	sum := uint32(2166136261) // FNV-1a
+	for _, s := range [...]string{listener, " ", farm} {
+		for i := range len(s) {
+			sum = (sum ^ uint32(s[i])) * 16777619
+		}
 	}
-	for i := range s.Fields {
-		switch f := &s.Fields[i]; f.ID {
-		case h1.CDNLoop: // even if Connection lists it (RFC 8586, section 2)
-			if cdnLoopContains(UnsafeString(f.Value), name) {
-				return true
-			}
-		case h1.Via: // ignored if Connection lists it, see Values
-			if !f.Named && viaContains(UnsafeString(f.Value), name) {
-				return true
-			}
-		case h1.Forwarded:
-			if !f.Named && forwardedByContains(UnsafeString(f.Value), name) {
-				return true
-			}
+	for i := range p {
+		p[i] = "0123456789abcdef"[sum>>(4*i)&15]
+	}
+	return p
+}
+
+// AppendCDNLoop appends a CDN-Loop header with the entries of s and one for this pass. They share a
+// line, because a proxy that forwards only one line of a header would hide earlier passes.
+func AppendCDNLoop(b []byte, s *h1.Section, name string, p Pass) []byte {
+	b = append(b, "CDN-Loop: "...)
+	for i := 0; s.Has(h1.CDNLoop) && i < len(s.Fields); i++ {
+		if f := &s.Fields[i]; f.ID == h1.CDNLoop && len(f.Value) > 0 {
+			b = append(append(b, f.Value...), ", "...)
+		}
+	}
+	b = append(append(b, name...), "; "+passParameter...)
+	return append(append(b, p[:]...), "\r\n"...)
+}
+
+// HasPass reports whether the request has already made this pass through the named node.
+func HasPass(s *h1.Section, name string, p Pass) bool {
+	for earlier := range passes(s, name) {
+		if strings.EqualFold(earlier, string(p[:])) {
+			return true
 		}
 	}
 	return false
 }
 
-// cdnLoopContains reports whether a CDN-Loop value has the name, with or without parameters.
-func cdnLoopContains(line, name string) bool {
-	for e := range strings.SplitSeq(line, ",") {
-		id, _, _ := strings.Cut(e, ";")
-		if strings.EqualFold(strings.Trim(id, " \t"), name) {
+// HasLoop reports whether the request must not pass the named node again, whatever its farm: it has
+// made MaxPasses, or it has been there and CDN-Loop does not say on which pass.
+func HasLoop(s *h1.Section, name string) bool {
+	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) {
+		return false
+	}
+	n := 0
+	for p := range passes(s, name) {
+		if n++; p == "" || n == MaxPasses {
 			return true
 		}
 	}
-	return false
+	return n == 0 && slices.ContainsFunc(s.Fields, func(f h1.Field) bool {
+		return !f.Named && (f.ID == h1.Via && viaContains(UnsafeString(f.Value), name) ||
+			f.ID == h1.Forwarded && forwardedByContains(UnsafeString(f.Value), name))
+	})
+}
+
+// passes yields the pass of each CDN-Loop entry with the name, or "" for an entry without one. The
+// header counts even if Connection lists it (RFC 8586, section 2).
+func passes(s *h1.Section, name string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for i := range s.Fields {
+			if s.Fields[i].ID != h1.CDNLoop {
+				continue
+			}
+			for entry := range strings.SplitSeq(UnsafeString(s.Fields[i].Value), ",") {
+				id, parameters, _ := strings.Cut(entry, ";")
+				_, p, _ := strings.Cut(parameters, passParameter)
+				p, _, _ = strings.Cut(p, ";")
+				if strings.EqualFold(strings.Trim(id, " \t"), name) && !yield(strings.Trim(p, " \t\"")) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // forwardedByContains reports whether a Forwarded value has the name in a "by" parameter.

@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,6 +19,9 @@ func TestHasLoop(t *testing.T) {
 		{"our name in CDN-Loop", true, []string{"CDN-Loop: backhand-feedface"}},
 		{"behind others, in another line", true, []string{"CDN-Loop: a", "CDN-Loop: b;x=1 , Backhand-FeedFace ; y"}},
 		{"though Connection names the field", true, []string{"Connection: CDN-Loop", "CDN-Loop: backhand-feedface"}},
+		{"an earlier pass", false, []string{"CDN-Loop: backhand-feedface; pass=01234567", "Via: 1.1 backhand-feedface"}},
+		{"one pass to spare", false, slices.Repeat([]string{"CDN-Loop: backhand-feedface; pass=01234567"}, MaxPasses-1)},
+		{"too many passes", true, slices.Repeat([]string{"CDN-Loop: backhand-feedface; pass=01234567"}, MaxPasses)},
 		{"a longer name", false, []string{"CDN-Loop: backhand-feedface0"}},
 		{"our name in a parameter", false, []string{"CDN-Loop: a;backhand-feedface"}},
 		{"our name in Forwarded", true, []string{"Forwarded: for=192.0.2.1;by=_backhand-feedface, for=192.0.2.2"}},
@@ -34,6 +38,23 @@ func TestHasLoop(t *testing.T) {
 			t.Errorf("%s: %v, want %v", tc.what, got, tc.want)
 		}
 	}
+}
+
+// No incoming value can hide the pass that an agent adds.
+func FuzzCDNLoop(f *testing.F) {
+	f.Add(`a; b="c, backhand-feedface;pass=`, "web")
+	f.Fuzz(func(t *testing.T, value, farm string) {
+		if !h1.ValidValue([]byte(value)) || len(value) > 1000 {
+			return
+		}
+		const name = "backhand-feedface"
+		p := NewPass(":80", farm)
+		line := AppendCDNLoop(nil, &requestOf("CDN-Loop: "+value).Section, name, p)
+		s := &requestOf(strings.TrimSuffix(string(line), "\r\n")).Section
+		if !HasPass(s, name, p) || !strings.Contains(strings.ToLower(value), name) && HasLoop(s, name) {
+			t.Errorf("%q does not record exactly one pass", line)
+		}
+	})
 }
 
 func TestViaWithoutAgents(t *testing.T) {
@@ -73,7 +94,6 @@ func FuzzVia(f *testing.F) {
 		if twice := AppendViaWithoutAgents(nil, &h1.Field{Name: []byte("Via"), Value: []byte(value)}); string(twice) != string(once) {
 			t.Errorf("%q becomes %q, and then %q", s, once, twice)
 		}
-		_ = cdnLoopContains(s, "x")
 		_ = forwardedByContains(s, "x")
 	})
 }
