@@ -153,10 +153,9 @@ type accessAudit struct {
 	pathConditions map[*route]*when.Condition
 	found          []Bypass // for the current route
 
-	entrances      []entrance                  // nil if no route rewrites and no farm has a fallback
-	entranceScopes scopeIndex                  // a scope's index is that of its entrance
-	samples        map[[2]*route]*when.Request // see sampleRequest
-	keptMatches    map[[2]*route]bool          // see keepsMatch
+	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
+	samples     map[[2]*route]*when.Request // see sampleRequest
+	keptMatches map[[2]*route]bool          // see keepsMatch
 }
 
 func newAccessAudit(s *Site) *accessAudit {

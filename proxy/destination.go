@@ -12,8 +12,9 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// Several URLs can lead to one destination. This file maps URLs to destinations and back, and
-// destination_guards.go finds the access rules of a destination.
+// Several URLs can lead to one destination. This file maps URLs to destinations and back,
+// destination_index.go finds the routes that lead to a destination, and destination_guards.go finds
+// their access rules.
 
 // destination is the farm that a request reaches, and the path and query that a member receives.
 type destination struct {
@@ -104,19 +105,6 @@ func targetScope(r, via *route) (scope string, exact bool) {
 	return via.targetDir, true
 }
 
-// destinationIndex finds the rewriting routes whose requests may have to pass an access rule.
-type destinationIndex struct {
-	hasGuards     bool // some route restricts access
-	byTarget      map[hostTarget][]*route
-	guardsByRoute map[*route][]*route // the routes that restrict access, by each template they overlap
-}
-
-// hostTarget is a directory on the members of a farm, for one host name or wildcard.
-type hostTarget struct {
-	targetKey
-	host string // see coveringHosts
-}
-
 // prepareDestinations sets up the lookups of this file. Nothing is computed until it is needed.
 func (rs *Routes) prepareDestinations() {
 	rs.destinations = sync.OnceValue(rs.indexDestinations)
@@ -125,36 +113,9 @@ func (rs *Routes) prepareDestinations() {
 			r.inverse = sync.OnceValue(func() inverseTemplate { return rs.invertTemplate(r) })
 		}
 	}
-	if slices.ContainsFunc(rs.all, inheritsAtDestination) {
+	if slices.ContainsFunc(rs.all, checksDestination) {
 		rs.destinations() // so that no request waits for it
 	}
-}
-
-func (rs *Routes) indexDestinations() *destinationIndex {
-	ix := &destinationIndex{byTarget: map[hostTarget][]*route{}, guardsByRoute: map[*route][]*route{}}
-	indexed, hasRewrites := map[*route]bool{}, slices.ContainsFunc(rs.all, (*route).rewrites)
-	for _, g := range rs.all {
-		if guardKindsOf(g) == nil {
-			continue
-		}
-		if ix.hasGuards = true; !hasRewrites {
-			break
-		}
-		for _, r := range rs.servingRoutes(g) {
-			if r.template != nil {
-				ix.guardsByRoute[r] = append(ix.guardsByRoute[r], g)
-			}
-			if !r.rewrites() || indexed[r] {
-				continue
-			}
-			indexed[r] = true
-			for _, host := range r.hosts() {
-				key := hostTarget{targetKey{r.Farm, r.targetDir}, strings.TrimPrefix(host, "*")}
-				ix.byTarget[key] = append(ix.byTarget[key], r)
-			}
-		}
-	}
-	return ix
 }
 
 // servingRoutes returns the routes with a farm whose requests can meet the access rules of g, or

@@ -18,36 +18,6 @@ import (
 // maxAliases bounds the pairs of beginnings that are tried for two routes.
 const maxAliases = 32
 
-// entrance is a route by which requests reach a farm, directly or as a fallback.
-type entrance struct {
-	*route
-	isFallback bool
-}
-
-// indexEntrances indexes the routes by their destinations. It reuses scopeIndex, with the farm as
-// the first segment of the path.
-func (a *accessAudit) indexEntrances() {
-	routes := slices.Clone(a.site.Routes.list())
-	if len(a.site.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*route).rewrites) {
-		return
-	}
-	if a.site.originRoute != nil {
-		routes = append(routes, a.site.originRoute)
-	}
-	var scopes []*route
-	for _, r := range routes {
-		if r.Farm == "" || declaresOpen(r) {
-			continue
-		}
-		for i, farm := range a.farmsReachedBy(r) {
-			scope := destinationScope(r, r, farm)
-			scope.index = len(scopes)
-			scopes, a.entrances = append(scopes, scope), append(a.entrances, entrance{r, i > 0})
-		}
-	}
-	a.entranceScopes = newScopeIndex(scopes)
-}
-
 // farmsReachedBy returns the farm of r, followed by its fallbacks and theirs.
 func (a *accessAudit) farmsReachedBy(r *route) []string {
 	farms := []string{r.Farm}
@@ -61,17 +31,10 @@ func (a *accessAudit) farmsReachedBy(r *route) []string {
 	return farms
 }
 
-// destinationScope returns a route whose hosts and path stand for the destinations, on a farm, of
-// the requests that r matches and via serves.
-func destinationScope(r, via *route, farm string) *route {
-	scope, _ := targetScope(r, via)
-	return &route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
-}
-
 // checkDestinations looks for other URLs that lead to the destinations that p protects.
 func (a *accessAudit) checkDestinations(p *route) {
 	kinds := guardKindsOf(p)
-	if len(kinds) == 0 || a.entrances == nil {
+	if len(kinds) == 0 || a.entrances.groups == nil {
 		return
 	}
 	serving := a.site.Routes.servingRoutes(p)
@@ -82,8 +45,7 @@ func (a *accessAudit) checkDestinations(p *route) {
 		if !protectsDestinations(p, via) {
 			continue
 		}
-		for _, scope := range a.entranceScopes.overlapping(destinationScope(p, via, via.Farm)) {
-			o := a.entrances[scope.index]
+		for _, o := range a.findEntrances(p, via, kinds) {
 			keepsPath := !o.rewrites() && !via.rewrites() || o.route == via && via.template == nil
 			if len(a.found) == maxBypasses {
 				return
@@ -159,7 +121,7 @@ func (a *accessAudit) protectedHosts(g guard, o *route) (hosts []string) {
 	return hosts
 }
 
-// capturesKeep reports whether targetGuards applies the rule to all requests of an entrance.
+// capturesKeep reports whether appendTargetRules applies the rule to all requests of an entrance.
 func capturesKeep(g guard, o entrance) bool {
 	return o.template != nil && !o.isFallback && !hidesPath(g.route) && !g.via.rewrites() && g.via.To == ""
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -16,6 +17,31 @@ import (
 
 func inheritsAtDestination(r *route) bool {
 	return r != nil && r.Farm != "" && r.Inherit == InheritAccess
+}
+
+// checksDestination reports whether the requests of r may get the rules of their destination.
+func checksDestination(r *route) bool {
+	return inheritsAtDestination(r) || r.Farm != "" && r.template != nil
+}
+
+// isSameRule reports whether a request that has passed one rule need not pass the other. Each rate
+// limit counts for itself.
+func isSameRule(a, b *filter.Rule) bool {
+	if a == b || a.Setting != b.Setting || a.Setting == "rate" {
+		return a == b
+	}
+	x, isGuard := a.Filter.(filter.Guard)
+	return isGuard && x.Identity() == b.Filter.(filter.Guard).Identity()
+}
+
+func hasSameRule(rules []*filter.Rule, rule *filter.Rule) bool {
+	return slices.Contains(rules, rule) || slices.ContainsFunc(rules, func(r *filter.Rule) bool { return isSameRule(r, rule) })
+}
+
+// areSameRules reports whether two lists of access rules admit the same requests.
+func areSameRules(a, b []*filter.Rule) bool {
+	return !slices.ContainsFunc(a, func(r *filter.Rule) bool { return !hasSameRule(b, r) }) &&
+		!slices.ContainsFunc(b, func(r *filter.Rule) bool { return !hasSameRule(a, r) })
 }
 
 func declaresOpen(r *route) bool { return r.Inherit == InheritNothing }
@@ -60,23 +86,34 @@ func (g guard) rule() *filter.Rule { return g.route.rules[g.kind] }
 // the protected ones replaces a rule.
 func (g guard) isReplacedBy(r, servedBy *route) bool {
 	k, p := g.kind, g.route
-	isHidden, isRefusal := hidesPath(p), refusesPath(p)
-	switch {
+	if r == p {
+		return r == servedBy || !hidesPath(p)
+	}
+	return !refusesPath(p) && k.isSet(r) && k.hasSameRule(r, p) || g.isOverriddenBy(r, servedBy)
+}
+
+// isOverriddenBy is the part of isReplacedBy that does not depend on the value of the rule.
+func (g guard) isOverriddenBy(r, servedBy *route) bool {
+	k, p := g.kind, g.route
+	switch isHidden := hidesPath(p); {
 	case isHidden && r != servedBy:
 		return false
-	case r == p, !isRefusal && k.isSet(r) && k.hasSameRule(r, p):
-		return true
 	case isHidden, k.combinesBy(routesInEffect) && k.isSet(r):
-	case !admitsKnownClients(r) || !isRefusal && !isForKnownClients(g.rule()):
+	case !admitsKnownClients(r) || !refusesPath(p) && !isForKnownClients(g.rule()):
 		return false
 	}
 	inner, _ := targetScope(r, servedBy)
 	outer, exact := targetScope(p, g.via)
-	condition := p.When
-	if p == g.via && p.template != nil {
-		condition = p.ownCondition // the scope stands for its patterns
-	}
+	condition := g.condition()
 	return exact && prefixCovers(outer, inner) && (condition == "" || condition == r.ownCondition) && withinFiles(r, p)
+}
+
+// condition returns the condition of the guard, without the patterns for which its scope stands.
+func (g guard) condition() string {
+	if g.route == g.via && g.via.template != nil {
+		return g.route.ownCondition
+	}
+	return g.route.When
 }
 
 // protectedRequest is the result of routing a request in order to learn the rules that protect its
@@ -130,11 +167,12 @@ func (p protectedRequest) appendGuards(guards []guard, access matchedRoutes) []g
 
 // arrival is a request that a route with a farm serves, as the members receive it.
 type arrival struct {
-	site            *site
-	search          routeSearch // its conditions see query
-	routing, access matchedRoutes
-	target          urlpath.Path
-	query           string // without the question mark
+	site    *site
+	search  routeSearch // its conditions see query
+	routing matchedRoutes
+	access  matchedRoutes // nil: no rule is replaced, and the request's own URL is examined too
+	target  urlpath.Path
+	query   string // without the question mark
 }
 
 // newArrival describes a request that its own rules have admitted. s must have its routes.
@@ -158,91 +196,215 @@ func (a arrival) appendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 		if isStatus, err := a.site.matchStatusPath(new(a.target)); isStatus || err != nil {
 			return nil, failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 		}
-		guards, err := a.site.Routes.targetGuards(own, a.search, a.target)
-		if err != nil {
+		var err error
+		if rules, err = a.appendTargetRules(rules); err != nil {
 			return nil, err
 		}
-		for _, access := range guards {
-			rules = appendRules(rules, nil, access, 0)
-		}
+	}
+	if !a.inherits() {
+		return rules, nil
 	}
 	return a.appendInheritedRules(rules, own.Farm)
 }
 
-// appendInheritedRules appends the rules that protect the target on a farm, if the request's route
-// inherits and neither has nor replaces them. It considers every interpretation of the target.
+func (a arrival) inherits() bool {
+	return inheritsAtDestination(a.routing.terminal()) && !slices.ContainsFunc(a.routing, declaresOpen)
+}
+
+// appendTargetRules appends the access rules of each other way in which a client of this host and
+// port can reach the target of a rewrite with captures.
+func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
+	rs, own, passed := a.site.Routes, a.routing.terminal(), rules
+	if own.Inherit == InheritNothing || !rs.destinations().hasGuards {
+		return rules, nil
+	}
+	var err error
+	known := map[*route][]*filter.Rule{}
+	plain := urlpath.Normalize(urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(a.target.Raw)))
+	// addRulesOf adds and returns the rules of the URL that via leads to the target.
+	addRulesOf := func(via *route) []*filter.Rule {
+		found, isKnown := known[via]
+		switch {
+		case isKnown || err != nil:
+			return found
+		case via == nil:
+			found, err = a.rulesOfURL(a.target, nil)
+		case via.template == nil:
+			found, err = a.rulesOfURL(urlpath.Parse(cmp.Or(via.prefix+plain[len(via.targetDir):], "/")), via)
+		default:
+			found = appendRules(nil, nil, rs.withInheritedRules(via, a.search), 0)
+		}
+		known[via] = found
+		for _, rule := range found {
+			if !slices.Contains(rules, rule) {
+				rules = append(rules, rule)
+			}
+		}
+		return found
+	}
+	addRulesOf(nil)
+	visit := func(c *guardClass) {
+		if via := c.sample.via; via.to != "" && prefixCovers(via.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
+			c.search(passed, func(via *route, rule *filter.Rule) bool {
+				found := addRulesOf(via)
+				return rule != nil && hasSameRule(found, rule)
+			})
+		}
+	}
+	rs.destinations().visit(a.search, destination{own.Farm, plain, ""}, func(c *guardClass) {
+		if c.sample.via.template == nil && c.mayProtect(a.search, plain) {
+			visit(c)
+		}
+	})
+	rs.destinations().visitDirectories(a.search, own.Farm, plain, func(c *guardClass) {
+		if len(c.sample.via.to) > len(own.to) { // the captures chose its directory
+			visit(c)
+		}
+	})
+	return rules, err
+}
+
+// rulesOfURL returns the access rules of a path that leads to the request's farm. via rewrites the
+// path to the target, or is nil for the target itself. All interpretations must have the same rules.
+func (a arrival) rulesOfURL(path urlpath.Path, via *route) ([]*filter.Rule, error) {
+	// A route that responds itself or leads elsewhere must not hide the rules behind it.
+	s := a.search
+	s.skip = func(r *route) bool {
+		leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
+		return r != via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
+	}
+	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
+		routing, access := a.site.Routes.find(nil, s, path, w).split()
+		if r := routing.terminal(); r != nil && r.Farm != "" && r.Farm != a.routing.terminal().Farm {
+			return nil
+		}
+		return appendRules(nil, nil, access, 0)
+	}
+	rules := rulesOf(path.Normalized, 0)
+	if w := path.FindAmbiguity(func(other string, w urlpath.Quirks) bool { return !areSameRules(rules, rulesOf(other, w)) }); w != 0 {
+		return nil, failure.NewAmbiguousPath(w.AmbiguousPart(path.Raw), otherAccessRules)
+	}
+	return rules, nil
+}
+
+// withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
+// A template cannot be reversed, so there is no request with which to test conditional routes.
+func (rs *Routes) withInheritedRules(r *route, s routeSearch) matchedRoutes {
+	if r.Inherit != InheritAccess {
+		return matchedRoutes{r}
+	}
+	s.skip = func(o *route) bool { return o.when != nil || len(o.Files) > 0 }
+	s.inheriting = true
+	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).split()
+	return append(matchedRoutes{r}, inherited...)
+}
+
+// appendInheritedRules appends the rules that protect the target on a farm, unless the request's
+// routes have or replace them. It considers every interpretation of the target.
 func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
-	s, own := a.site, a.routing.terminal()
-	if !inheritsAtDestination(own) || slices.ContainsFunc(a.routing, declaresOpen) || !s.Routes.destinations().hasGuards {
+	if !a.site.Routes.destinations().hasGuards {
 		return rules, nil
 	}
 	var buf [4]guard
-	guards := s.appendGuardsOf(buf[:0], a.search, own, destination{farm, a.target.Normalized, a.query}, 0)
+	guards := a.appendGuardsOf(buf[:0], rules, destination{farm, a.target.Normalized, a.query}, 0)
 	unchecked := a.target.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
-		guards = s.appendGuardsOf(guards, a.search, own, destination{farm, path, a.query}, w)
+		guards = a.appendGuardsOf(guards, rules, destination{farm, path, a.query}, w)
 		return false
 	})
 	if unchecked != 0 {
-		return nil, failure.NewAmbiguousPath(unchecked.AmbiguousPart(a.target.Raw), "it has too many interpretations")
+		return nil, failure.NewAmbiguousPath(unchecked.AmbiguousPart(a.target.Raw), tooManyInterpretations)
 	}
 	slices.SortStableFunc(guards, func(a, b guard) int { return int(a.kind - b.kind) }) // in order of execution
+	passed := rules
 	for _, g := range guards {
-		if !slices.Contains(rules, g.rule()) && !slices.ContainsFunc(a.access, func(r *route) bool { return g.isReplacedBy(r, own) }) {
+		if !slices.Contains(rules, g.rule()) && !hasSameRule(passed, g.rule()) && !a.replaces(g) {
 			rules = append(rules, g.rule())
 		}
 	}
 	return rules, nil
 }
 
+func (a arrival) replaces(g guard) bool {
+	return slices.ContainsFunc(a.access, func(r *route) bool { return g.isReplacedBy(r, a.routing.terminal()) })
+}
+
 // mayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
 // It is too late to apply other rules, and applying them to every request would restrict the
 // route's own farm.
 func (a arrival) mayFallBack(passed []*filter.Rule, farm string) bool {
+	return !a.inherits() || a.hasAllRules(passed, farm)
+}
+
+// hasAllRules reports whether passed includes the rules that protect the target on a farm.
+func (a arrival) hasAllRules(passed []*filter.Rule, farm string) bool {
 	rules, err := a.appendInheritedRules(slices.Clip(passed), farm)
 	return err == nil && len(rules) == len(passed)
 }
 
 // isFallbackClosed reports whether a fallback farm protects the path of a request whose route
-// inherits. x may be nil. It uses the current site, because x has dropped its own routes.
+// inherits, or whose path is ambiguous. x may be nil. It uses the current site, because x has
+// dropped its own routes.
 func isFallbackClosed(x *exchange, farm string) bool {
-	if x == nil || !inheritsAtDestination(x.route) {
+	if x == nil || x.routes.terminal() == nil {
 		return false
 	}
 	s := x.h.site.Load()
-	return s.Routes != nil && !newArrival(x, s).mayFallBack(x.rules.Rules, farm)
+	if s.Routes == nil || !inheritsAtDestination(x.route) && !x.path.IsAmbiguous() {
+		return false
+	}
+	var passed []*filter.Rule
+	if x.rules != nil {
+		passed = x.rules.Rules
+	}
+	search := x.newRouteSearch()
+	if s.Routes.hasConditions {
+		search.req = x.conditionRequest(search.host)
+	}
+	isAmbiguous := s.Routes.matchesOtherRoutes(s.Routes.find(nil, search, x.path.Normalized, 0), search, &x.path)
+	a := newArrival(x, s)
+	if isAmbiguous { // the routes of another interpretation may inherit, and replace nothing
+		a.access = nil
+		return !a.hasAllRules(passed, farm)
+	}
+	return !a.mayFallBack(passed, farm)
 }
 
-// appendGuardsOf appends the rules of the URLs that lead to d. It may omit a request's own URL,
-// which the route own serves.
-func (s *site) appendGuardsOf(guards []guard, search routeSearch, own *route, d destination, w urlpath.Quirks) []guard {
+// appendGuardsOf appends the rules of the URLs that lead to d. It may omit the request's own URL,
+// rules that the request has passed or replaces, and all but one of equal rules.
+func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
 	var buf [4]*route
-	if own.rewrites() || own.Farm != d.farm {
-		if p, access := s.findProtected(buf[:], search, d.path, w); p.via != nil && p.via.Farm == d.farm && !p.via.rewrites() {
+	s, own := a.site, a.routing.terminal()
+	if own.rewrites() || own.Farm != d.farm || a.access == nil {
+		if p, access := s.findProtected(buf[:], a.search, d.path, w); p.via != nil && p.via.Farm == d.farm && !p.via.rewrites() {
 			guards = p.appendGuards(guards, access)
 		}
 	}
-	byTarget := s.Routes.destinations().byTarget
-	if len(byTarget) == 0 {
-		return guards
-	}
 	d.path = urlpath.WithoutParameters(d.path)
-	for host := range coveringHosts(search.host) {
-		for end := range len(d.path) + 1 {
-			if end < len(d.path) && d.path[end] != '/' {
-				continue
+	known := map[*route][2]int{} // the bounds of a route's part of guards
+	s.Routes.destinations().visit(a.search, d, func(c *guardClass) {
+		overrides := func(r *route) bool { return c.sample.isOverriddenBy(r, own) }
+		if !c.isMixed && slices.ContainsFunc(a.access, overrides) || !c.mayProtect(a.search, d.path) {
+			return
+		}
+		c.search(passed, func(via *route, rule *filter.Rule) bool {
+			if via == own && via.template == nil && a.access != nil {
+				return false
 			}
-			for _, via := range byTarget[hostTarget{targetKey{d.farm, d.path[:end]}, host}] {
-				if !via.listensOn(search.port) || via == own && via.template == nil {
-					continue
-				}
-				paths, hasArguments := via.pathsTo(search.host, d)
+			bounds, isKnown := known[via]
+			if !isKnown {
+				bounds[0] = len(guards)
+				paths, hasArguments := via.pathsTo(a.search.host, d)
 				for i := 0; hasArguments && i < len(paths); i++ {
-					if p, access := s.findProtected(buf[:], search, paths[i], w); p.via == via {
+					if p, access := s.findProtected(buf[:], a.search, paths[i], w); p.via == via {
 						guards = p.appendGuards(guards, access)
 					}
 				}
+				bounds[1] = len(guards)
+				known[via] = bounds
 			}
-		}
-	}
+			applies := func(g guard) bool { return isSameRule(g.rule(), rule) && !a.replaces(g) }
+			return rule != nil && slices.ContainsFunc(guards[bounds[0]:bounds[1]], applies)
+		})
+	})
 	return guards
 }

@@ -274,7 +274,7 @@ func FuzzRewrite(f *testing.F) {
 		for name, rs := range routes {
 			rt := rs.all[0]
 			at := urlpath.Parse(raw)
-			found, err := rs.findRoute(nil, routeSearch{}, &at)
+			found, err := checkedRoutes(&site{Site: Site{Routes: rs}}, &at)
 			if err != nil || found.terminal() != rt {
 				continue
 			}

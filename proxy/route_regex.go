@@ -1,15 +1,12 @@
 package proxy
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"backhand/proxy/internal/filter/rewrite"
-	"backhand/proxy/internal/urlpath"
 )
 
 // The regular expressions of a route become part of its condition, so that precedence and the
@@ -63,75 +60,4 @@ func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 	}
 	r.When = condition
 	return re, CheckWhen(condition)
-}
-
-// targetKey is a directory on the members of a farm.
-type targetKey struct{ farm, dir string }
-
-// indexTargets returns the routes that rewrite paths to a directory other than the root. It returns
-// nil if no route needs that for targetGuards.
-func indexTargets(routes []*route) map[targetKey][]*route {
-	if !slices.ContainsFunc(routes, func(r *route) bool { return r.template != nil && r.Farm != "" }) {
-		return nil
-	}
-	byTarget := map[targetKey][]*route{}
-	for _, r := range routes {
-		if key := (targetKey{r.Farm, urlpath.Normalize(r.to)}); r.to != "" {
-			byTarget[key] = append(byTarget[key], r)
-		}
-	}
-	return byTarget
-}
-
-// targetGuards returns the access rules of each other way in which a client of this host and port
-// can reach target, to which own has rewritten its request, on the same farm.
-func (rs *Routes) targetGuards(own *route, s routeSearch, target urlpath.Path) (guards []matchedRoutes, _ error) {
-	if own.Inherit == InheritNothing {
-		return nil, nil
-	}
-	type publicPath struct {
-		urlpath.Path
-		via *route // rewrites it to the target; nil for the target itself
-	}
-	paths := []publicPath{{Path: target}}
-	plain := urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(target.Raw))
-	for _, dir := range append(parentPrefixes(plain), plain) {
-		for _, r := range rs.byTarget[targetKey{own.Farm, dir}] {
-			switch {
-			case r == own || !r.listensOn(s.port) || !r.matchesHost(s.host):
-			case r.template == nil:
-				paths = append(paths, publicPath{urlpath.Parse(r.prefix + plain[len(dir):]), r})
-			case len(r.to) > len(own.to): // the captures chose its directory
-				guards = append(guards, rs.withInheritedRules(r, s))
-			}
-		}
-	}
-	for _, path := range paths {
-		// A route that responds itself or leads elsewhere must not hide the rules behind it.
-		s.skip = func(r *route) bool {
-			leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
-			return r != path.via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
-		}
-		found, err := rs.findRoute(nil, s, &path.Path)
-		if err != nil {
-			return nil, err
-		}
-		routing, access := found.split()
-		if r := routing.terminal(); r == nil || r.Farm == "" || r.Farm == own.Farm {
-			guards = append(guards, access)
-		}
-	}
-	return guards, nil
-}
-
-// withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
-// A template cannot be reversed, so there is no request with which to test conditional routes.
-func (rs *Routes) withInheritedRules(r *route, s routeSearch) matchedRoutes {
-	if r.Inherit != InheritAccess {
-		return matchedRoutes{r}
-	}
-	s.skip = func(o *route) bool { return o.when != nil || len(o.Files) > 0 }
-	s.inheriting = true
-	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).split()
-	return append(matchedRoutes{r}, inherited...)
 }

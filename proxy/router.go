@@ -23,8 +23,7 @@ type Routes struct {
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
 	hasConditions bool
-	byTarget      map[targetKey][]*route // see indexTargets
-	scopes        func() scopeIndex      // built on first use, because requests do not need it
+	scopes        func() scopeIndex // built on first use, because requests do not need it
 	destinations  func() *destinationIndex
 }
 
@@ -60,7 +59,6 @@ func NewRoutes(list []Route) (*Routes, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	rs.byTarget = indexTargets(rs.all)
 	rs.scopes = sync.OnceValue(func() scopeIndex { return newScopeIndex(rs.all) })
 	for rank, rt := range slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity) {
 		rt.rank = rank
@@ -268,22 +266,6 @@ func overridesDenyRule(r, denyRule *route) bool {
 		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != InheritAccess
 }
 
-// findRoute returns the routes of a request. If interpretations of its path match different routes,
-// it is rejected with 400, because the member receives the raw path and may use any of them.
-func (rs *Routes) findRoute(ls matchedRoutes, s routeSearch, path *urlpath.Path) (matchedRoutes, error) {
-	ls = rs.find(ls, s, path.Normalized, 0)
-	other := path.FindAmbiguity(func(reading string, w urlpath.Quirks) bool {
-		var buf [4]*route
-		return !slices.Equal(rs.find(buf[:], s, reading, w), ls)
-	})
-	if other != 0 {
-		return ls[:0],
-			failure.NewAmbiguousPath(other.AmbiguousPart(path.Raw), "another interpretation "+
-				"matches a different route")
-	}
-	return ls, nil
-}
-
 func (x *exchange) newRouteSearch() routeSearch {
 	s := routeSearch{host: headers.HostName(x.host)}
 	if x.listener != nil {
@@ -298,9 +280,13 @@ func (x *exchange) newRouteSearch() routeSearch {
 // findRoute routes a client's request and applies the rules.
 func (x *exchange) findRoute() error {
 	s := x.newRouteSearch()
-	found, err := x.site.Routes.findRoute(x.routesBuf[:], s, &x.path)
-	if err != nil {
-		return err
+	found := x.site.Routes.find(x.routesBuf[:], s, x.path.Normalized, 0)
+	if x.site.Routes.matchesOtherRoutes(found, s, &x.path) {
+		check := ambiguityCheck{site: x.site, search: s, path: &x.path, isHTTPS: x.client.Proto == "https"}
+		check.listenerRedirects = x.listener != nil && x.listener.ToHTTPS
+		if err := check.run(found); err != nil {
+			return err
+		}
 	}
 	x.routes, x.accessRoutes = found.split()
 	hasRules := x.site.rules != nil || x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)

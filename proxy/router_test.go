@@ -160,7 +160,7 @@ func TestPathsAmbiguousAfterSeveralDecodingSteps(t *testing.T) {
 		"/x/..%2Fy;a%2F../z%5C;intern": "",
 	} {
 		at := urlpath.Parse(path)
-		_, err := s.Routes.findRoute(nil, routeSearch{}, &at)
+		_, err := checkedRoutes(s, &at)
 		part := ""
 		if e, ok := errors.AsType[*failure.AmbiguousPathError](err); ok {
 			part = e.Part
@@ -182,7 +182,7 @@ func BenchmarkPath(b *testing.B) {
 			for b.Loop() {
 				at := urlpath.Parse(path)
 				_, _ = s.matchStatusPath(&at)
-				_, _ = s.Routes.findRoute(make(matchedRoutes, 4), routeSearch{host: "example.com"}, &at)
+				_, _ = checkedRoutes(s, &at)
 			}
 		})
 	}

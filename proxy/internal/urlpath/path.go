@@ -2,8 +2,8 @@
 //
 // Routes match the most common interpretation, which [Normalize] returns. Some servers have parsing
 // quirks that could bypass a route's access rules, so the proxy rejects a path that another
-// interpretation would route differently (see [Path.FindAmbiguity]). contrib/docs/routing.md has
-// examples.
+// interpretation would give another farm or other access rules (see [Path.FindAmbiguity]).
+// contrib/docs/routing.md has examples.
 package urlpath
 
 import (
@@ -40,6 +40,9 @@ func Parse(raw string) Path {
 	}
 	return Path{raw, NormalizeWith(raw, 0), applicableQuirks(raw)}
 }
+
+// IsAmbiguous reports whether the path may have several interpretations.
+func (p *Path) IsAmbiguous() bool { return p.quirks != 0 }
 
 // Normalize removes dot segments, merges slashes and decodes unnecessary escapes (RFC 3986, section
 // 6.2.2). %2F, %5C and %3B stay encoded, because decoding them would add delimiters.

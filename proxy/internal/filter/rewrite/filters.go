@@ -25,8 +25,8 @@ func (t *Target) URLFor(r *filter.Request, prefix string) (URL, error) {
 // From /reports to /app, "/reports" becomes "/app" and "/reports/" becomes "/app/". With To "/",
 // both become "/".
 //
-// All interpretations of an accepted path match the same route (see package urlpath), so the raw
-// path contains the segments of From, though perhaps with extra slashes or other encoding.
+// All interpretations of an accepted path begin with From (see package urlpath), so the raw path
+// contains the segments of From, though perhaps with extra slashes or other encoding.
 type Prefix struct{ From, To string }
 
 func (Prefix) Explain(*filter.Explanation) {}

@@ -3,6 +3,7 @@ package rewrite
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"backhand/proxy/internal/filter/template"
 	"backhand/proxy/internal/urlpath"
@@ -38,6 +39,34 @@ func (t *Target) FixedPath() string {
 	}
 	return t.fixedText
 }
+
+// Literals is the text that all URLs of a target have in common.
+type Literals struct {
+	Head, Tail string   // the beginning and the end of the normalized path
+	Arguments  []string // of the query, in the form that DecodeArgument returns
+	// AddsQuery reports that the client's arguments are added, which may repeat a name.
+	AddsQuery bool
+}
+
+// Literals returns the fixed text of a target from [ParsePath].
+func (t *Target) Literals() Literals {
+	tail := ""
+	for i := len(t.path) - 1; i >= 0 && !t.keepsRest && t.path[i].Placeholder == template.Text; i-- {
+		tail = t.path[i].Text + tail
+	}
+	// The x stands for the adjacent placeholder, so that a dot does not become a segment.
+	l := Literals{Head: strings.TrimSuffix(urlpath.Normalize(t.fixedText+"x"), "x"), Tail: urlpath.Normalize("/x" + tail)[2:]}
+	l.AddsQuery = t.query.Has(template.Query)
+	for _, a := range t.fixedArguments {
+		if argument := unescape(a[0]) + "=" + a[1]; !strings.ContainsRune(argument, utf8.RuneError) {
+			l.Arguments = append(l.Arguments, argument)
+		}
+	}
+	return l
+}
+
+// DecodeArgument decodes a query argument of the form name=value.
+func DecodeArgument(argument string) string { return unescape(argument) }
 
 // UsesPath reports whether the result depends on the request's path.
 func (t *Target) UsesPath() bool {

@@ -1,0 +1,172 @@
+package proxy
+
+import (
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/urlpath"
+)
+
+// A request follows the routes of its normalized path, but a member may interpret the path in
+// another way. That is harmless if, for each interpretation, a request with an unambiguous path
+// reaches the same destination under the same access rules.
+
+// The reasons for rejecting an ambiguous path.
+const (
+	otherFarm              = "another interpretation leads to a different farm or response"
+	otherDestination       = "another interpretation is rewritten differently"
+	otherAccessRules       = "another interpretation has different access rules"
+	otherHeaderRules       = "another interpretation has different header rules"
+	otherScheme            = "another interpretation requires HTTPS"
+	tooManyInterpretations = "it has too many interpretations"
+)
+
+// matchesOtherRoutes reports whether an interpretation of path may match other routes than found.
+func (rs *Routes) matchesOtherRoutes(found matchedRoutes, s routeSearch, path *urlpath.Path) bool {
+	return path.FindAmbiguity(func(other string, w urlpath.Quirks) bool {
+		var buf [4]*route
+		return !slices.Equal(rs.find(buf[:], s, other, w), found)
+	}) != 0
+}
+
+// ambiguityCheck compares the interpretations of one request's path.
+type ambiguityCheck struct {
+	site              *site
+	search            routeSearch
+	path              *urlpath.Path
+	isHTTPS           bool
+	listenerRedirects bool // see Listener.ToHTTPS
+}
+
+// interpretation is the fate of a request with a normalized path.
+type interpretation struct {
+	routing matchedRoutes
+	via     *route         // the terminal route, the route of the local origin, or nil
+	rules   []*filter.Rule // the access rules, with those of the destination
+	target  destination    // its farm is "" if no member receives the request
+	isValid bool           // the rewrite and the search for rules have succeeded
+}
+
+// run returns an error unless the request may follow found, the routes of its normalized path.
+func (c ambiguityCheck) run(found matchedRoutes) error {
+	own, reason := c.interpret(found, c.path.Normalized, urlpath.Parse), tooManyInterpretations
+	w := c.path.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
+		routes := c.site.Routes.find(nil, c.search, path, w)
+		if slices.Equal(routes, found) {
+			return false
+		}
+		difference := c.compare(own, c.interpret(routes, path, literalPath), path, w)
+		if difference != "" {
+			reason = difference
+		}
+		return difference != ""
+	})
+	if w != 0 {
+		return failure.NewAmbiguousPath(w.AmbiguousPart(c.path.Raw), reason)
+	}
+	return nil
+}
+
+// literalPath returns a path that has been interpreted already.
+func literalPath(path string) urlpath.Path { return urlpath.Path{Raw: path, Normalized: path} }
+
+func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(string) urlpath.Path) interpretation {
+	routing, access := routes.split()
+	i := interpretation{routing: routing, via: routing.terminal(), isValid: true}
+	i.rules = appendRules(nil, nil, access, len(routing))
+	if i.via == nil {
+		i.via = c.site.originRoute
+	}
+	if i.via == nil || i.via.Farm == "" {
+		return i
+	}
+	search, query := c.search, ""
+	if search.req != nil { // otherwise no route has a template
+		query = search.req.Query
+	}
+	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && checksDestination(i.via) {
+		if search.req != nil {
+			search.req = withQueryOf(search.req, i.via, i.target)
+		}
+		var err error
+		i.rules, err = arrival{c.site, search, routing, access, parse(i.target.path), i.target.query}.appendRules(i.rules)
+		i.isValid = err == nil
+	}
+	return i
+}
+
+// compare returns the reason why a request cannot follow own although a member may interpret its
+// path as path, or "".
+func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpath.Quirks) string {
+	if own.via == other.via {
+		return c.compareRules(own, other)
+	}
+	if own.target.farm == "" || own.target.farm != other.target.farm {
+		return otherFarm
+	}
+	// A rewrite relies on its prefix being at the beginning of the raw path.
+	if own.via.To != "" && !prefixCovers(own.via.prefix, urlpath.WithoutParameters(path)) {
+		return otherDestination
+	}
+	received := own.target
+	if own.via.template != nil {
+		received.path = urlpath.NormalizeWith(received.path, w)
+	} else {
+		received, _ = own.via.destinationOf(c.search.host, path, received.query)
+	}
+	if reason := c.compareRules(own, other); reason != "" || received == other.target {
+		return reason
+	}
+	// The client could also have asked for the rewritten path itself.
+	direct := c.interpret(c.site.Routes.find(nil, c.search, received.path, w), received.path, literalPath)
+	if direct.target.farm != received.farm || direct.via.rewrites() {
+		return otherDestination
+	}
+	return c.compareRules(own, direct)
+}
+
+// compareRules is the part of compare that examines the rules.
+func (c ambiguityCheck) compareRules(own, other interpretation) string {
+	switch {
+	case !own.isValid || !other.isValid:
+		return otherDestination
+	case !areSameRules(own.rules, other.rules):
+		return otherAccessRules
+	case !c.isHTTPS && c.requiresHTTPS(other.routing) && !c.requiresHTTPS(own.routing):
+		return otherScheme
+	// Header rules can protect a path, by replacing a client's header or by adding a security policy.
+	case !editsAll(own.routing, other.routing, requestFields, editsSameHeader),
+		!editsAll(own.routing, other.routing, responseFields, editsSameHeader):
+		return otherHeaderRules
+	// With dot segments, a client could take a route's credentials to any other path.
+	case urlpath.HasDotSegment(c.path.Raw) &&
+		!editsAll(other.routing, own.routing, requestFields, func(a, b Field) bool { return a == b }):
+		return otherHeaderRules
+	}
+	return ""
+}
+
+func (c ambiguityCheck) requiresHTTPS(routing matchedRoutes) bool {
+	return c.listenerRedirects && (len(routing) == 0 || len(routing[0].Listen) == 0) ||
+		routing.first(func(r *route) bool { return r.Redirect == RedirectHTTPS }) != nil
+}
+
+func requestFields(r *route) []Field  { return r.RequestFields }
+func responseFields(r *route) []Field { return r.ResponseFields }
+
+func editsSameHeader(a, b Field) bool { return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add }
+
+// editsAll reports whether the routes of a have a counterpart of each header rule of b.
+func editsAll(a, b matchedRoutes, fieldsOf func(*route) []Field, same func(a, b Field) bool) bool {
+	for _, r := range b {
+		for _, want := range fieldsOf(r) {
+			isSame := func(f Field) bool { return same(f, want) }
+			if a.first(func(r *route) bool { return slices.ContainsFunc(fieldsOf(r), isSame) }) == nil {
+				return false
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,201 @@
+package proxy
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"backhand/proxy/internal/filter/rewrite"
+)
+
+// entrance is a route by which requests reach a farm, directly or as a fallback.
+type entrance struct {
+	*route
+	isFallback bool
+	order      int // of the routes and their farms
+}
+
+// entranceIndex finds the entrances to a destination for the access audit. It reuses scopeIndex,
+// with the farm as the first segment of the path.
+type entranceIndex struct {
+	groups []*entranceGroup
+	scopes scopeIndex // a scope's index is that of its group
+}
+
+// entranceGroup holds the entrances with the same hosts, destination scope, inheritance and kinds
+// of rules. The audit can often rule out all of them at once.
+type entranceGroup struct {
+	members []entrance
+	views   []entranceView
+	// differing is the bit set of the kinds of access rules whose value differs between members.
+	differing uint64
+	// The last argument and result of matchesAllMembers.
+	lastGuard *route
+	isMatched bool
+}
+
+// entranceView sorts the members of a group by one part of the fixed text of their targets. Two
+// templates can give the same URL only if the key of one begins with the key of the other.
+type entranceView struct {
+	keyOf  func(rewrite.Literals) string
+	sorted []keyedEntrance
+}
+
+type keyedEntrance struct {
+	key string
+	entrance
+}
+
+func (a *accessAudit) indexEntrances() {
+	routes := slices.Clone(a.site.Routes.list())
+	if len(a.site.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*route).rewrites) {
+		return
+	}
+	if a.site.originRoute != nil {
+		routes = append(routes, a.site.originRoute)
+	}
+	var scopes []*route
+	ix, byKey, order := &a.entrances, map[string]*entranceGroup{}, 0
+	for _, r := range routes {
+		if r.Farm == "" || declaresOpen(r) {
+			continue
+		}
+		for i, farm := range a.farmsReachedBy(r) {
+			scope := destinationScope(r, r, farm)
+			key := fmt.Sprintf("%q %q %d %d %q %q", scope.prefix, r.hosts(), r.Inherit, r.kinds, r.ownCondition, r.files)
+			if byKey[key] == nil {
+				byKey[key], scope.index = &entranceGroup{}, len(scopes)
+				scopes, ix.groups = append(scopes, scope), append(ix.groups, byKey[key])
+			}
+			order++
+			byKey[key].add(entrance{r, i > 0, order})
+		}
+	}
+	for _, group := range ix.groups {
+		group.buildViews()
+	}
+	ix.scopes = newScopeIndex(scopes)
+}
+
+func literalsOf(r *route) rewrite.Literals {
+	if r.template == nil {
+		return rewrite.Literals{}
+	}
+	return r.template.Literals()
+}
+
+// buildViews sorts the members by the beginning of the path, by its end, and by each query argument
+// of the first member.
+func (g *entranceGroup) buildViews() {
+	g.views = []entranceView{
+		{keyOf: func(l rewrite.Literals) string { return l.Head }},
+		{keyOf: func(l rewrite.Literals) string {
+			tail := []byte(l.Tail)
+			slices.Reverse(tail)
+			return string(tail)
+		}},
+	}
+	for _, argument := range literalsOf(g.members[0].route).Arguments {
+		name, _, _ := strings.Cut(argument, "=")
+		g.views = append(g.views, entranceView{keyOf: func(l rewrite.Literals) string {
+			i := slices.IndexFunc(l.Arguments, func(a string) bool { return strings.HasPrefix(a, name+"=") })
+			if i < 0 || l.AddsQuery {
+				return ""
+			}
+			return l.Arguments[i] + "&"
+		}})
+	}
+	for _, o := range g.members {
+		text := literalsOf(o.route)
+		for i, v := range g.views {
+			g.views[i].sorted = append(v.sorted, keyedEntrance{v.keyOf(text), o})
+		}
+	}
+	for _, v := range g.views {
+		slices.SortFunc(v.sorted, func(a, b keyedEntrance) int { return strings.Compare(a.key, b.key) })
+	}
+}
+
+func (g *entranceGroup) add(o entrance) {
+	g.members = append(g.members, o)
+	for k, rule := range o.rules {
+		if rule != nil && rule.Access && !auditKind(k).hasSameRule(o.route, g.members[0].route) {
+			g.differing |= 1 << k
+		}
+	}
+}
+
+// destinationScope returns a route whose hosts and path stand for the destinations, on a farm, of
+// the requests that r matches and via serves.
+func destinationScope(r, via *route, farm string) *route {
+	scope, _ := targetScope(r, via)
+	return &route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
+}
+
+// findEntrances returns, in order, the entrances that may bypass the rules by which p protects the
+// destinations of via.
+func (a *accessAudit) findEntrances(p, via *route, kinds []auditKind) (found []entrance) {
+	text := literalsOf(via)
+	for _, scope := range a.entrances.scopes.overlapping(destinationScope(p, via, via.Farm)) {
+		group := a.entrances.groups[scope.index]
+		if slices.ContainsFunc(kinds, func(k auditKind) bool { return a.mayBypass(group, guard{p, via, k}) }) {
+			found = group.appendCompatible(found, text)
+		}
+	}
+	slices.SortFunc(found, func(a, b entrance) int { return a.order - b.order })
+	return found
+}
+
+// mayBypass reports whether checkEntrance has to examine the members of a group.
+func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
+	o, p, k := group.members[0].route, g.route, g.kind
+	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
+	isOneSite := hasSameHosts && len(a.site.Routes.byPort) == 0
+	switch {
+	case inheritsAtDestination(o) && (hidesPath(p) || isOneSite):
+		return false
+	case !refusesPath(p) && k.isSet(o) && group.differing&(1<<k) == 0 && k.hasSameRule(o, p):
+		return false
+	}
+	return !g.isOverriddenBy(o, o) &&
+		!((isOneSite || len(p.Host)+len(p.Listen) == 0) && a.matchesEveryAlias(g, o) && a.matchesAllMembers(p, group))
+}
+
+// matchesAllMembers reports whether matchesEveryAlias holds for the whole group if it holds for one
+// member.
+func (a *accessAudit) matchesAllMembers(p *route, group *entranceGroup) bool {
+	if group.lastGuard != p {
+		group.lastGuard, group.isMatched = p, !slices.ContainsFunc(group.members, func(o entrance) bool {
+			return !a.matchesEveryAlias(guard{route: p, via: o.route}, o.route)
+		})
+	}
+	return group.isMatched
+}
+
+// appendCompatible appends the members that may give the same URL as a target with the given text,
+// according to the view that leaves the fewest.
+func (g *entranceGroup) appendCompatible(found []entrance, text rewrite.Literals) []entrance {
+	var best [][]keyedEntrance
+	fewest := len(g.members) + 1
+	for _, v := range g.views {
+		position := func(key string) int {
+			return sort.Search(len(v.sorted), func(i int) bool { return v.sorted[i].key >= key })
+		}
+		key := v.keyOf(text)
+		longer := v.sorted[position(key):]
+		longer = longer[:sort.Search(len(longer), func(i int) bool { return !strings.HasPrefix(longer[i].key, key) })]
+		runs, count := [][]keyedEntrance{longer}, len(longer)
+		for n := range len(key) {
+			equal := v.sorted[position(key[:n]):position(key[:n]+"\x00")]
+			runs, count = append(runs, equal), count+len(equal)
+		}
+		if count < fewest {
+			best, fewest = runs, count
+		}
+	}
+	for _, o := range slices.Concat(best...) {
+		found = append(found, o.entrance)
+	}
+	return found
+}
