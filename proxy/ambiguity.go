@@ -90,8 +90,10 @@ func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(
 		if search.req != nil {
 			search.req = withQueryOf(search.req, i.via, i.target)
 		}
+		a := arrival{site: c.site, search: search, routing: routing, access: access}
+		a.target, a.query = parse(i.target.path), i.target.query
 		var err error
-		i.rules, err = arrival{c.site, search, routing, access, parse(i.target.path), i.target.query}.appendRules(i.rules)
+		i.rules, err = a.appendRules(i.rules)
 		i.isValid = err == nil
 	}
 	return i

@@ -382,7 +382,7 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls m
 	}
 	d, ok := own.destinationOf(req.Host, req.Path, "")
 	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
-	request := arrival{a.site, search, routing, access, target, d.query}
+	request := arrival{a.site, search, routing, access, target, d.query, true}
 	rules, err := request.appendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||

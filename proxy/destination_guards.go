@@ -173,6 +173,8 @@ type arrival struct {
 	access  matchedRoutes // nil: no rule is replaced, and the request's own URL is examined too
 	target  urlpath.Path
 	query   string // without the question mark
+	// wantsAll keeps each of several equal rules, because the audit asks for a particular one.
+	wantsAll bool
 }
 
 // newArrival describes a request that its own rules have admitted. s must have its routes.
@@ -247,7 +249,7 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 		if via := c.sample.via; via.to != "" && prefixCovers(via.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
 			c.search(passed, func(via *route, rule *filter.Rule) bool {
 				found := addRulesOf(via)
-				return rule != nil && hasSameRule(found, rule)
+				return rule != nil && !a.wantsAll && hasSameRule(found, rule)
 			})
 		}
 	}
@@ -306,16 +308,19 @@ func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*fil
 		return rules, nil
 	}
 	var buf [4]guard
-	guards := a.appendGuardsOf(buf[:0], rules, destination{farm, a.target.Normalized, a.query}, 0)
+	passed := rules
+	if a.wantsAll {
+		passed = nil
+	}
+	guards := a.appendGuardsOf(buf[:0], passed, destination{farm, a.target.Normalized, a.query}, 0)
 	unchecked := a.target.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
-		guards = a.appendGuardsOf(guards, rules, destination{farm, path, a.query}, w)
+		guards = a.appendGuardsOf(guards, passed, destination{farm, path, a.query}, w)
 		return false
 	})
 	if unchecked != 0 {
 		return nil, failure.NewAmbiguousPath(unchecked.AmbiguousPart(a.target.Raw), tooManyInterpretations)
 	}
 	slices.SortStableFunc(guards, func(a, b guard) int { return int(a.kind - b.kind) }) // in order of execution
-	passed := rules
 	for _, g := range guards {
 		if !slices.Contains(rules, g.rule()) && !hasSameRule(passed, g.rule()) && !a.replaces(g) {
 			rules = append(rules, g.rule())
@@ -403,7 +408,7 @@ func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 				known[via] = bounds
 			}
 			applies := func(g guard) bool { return isSameRule(g.rule(), rule) && !a.replaces(g) }
-			return rule != nil && slices.ContainsFunc(guards[bounds[0]:bounds[1]], applies)
+			return rule != nil && !a.wantsAll && slices.ContainsFunc(guards[bounds[0]:bounds[1]], applies)
 		})
 	})
 	return guards

@@ -143,3 +143,15 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 		}
 	}
 }
+
+// A request gets only one of two equal rules, which is no bypass of the other.
+func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
+	chain, guarded := anyChain(t), Rules{Inherit: InheritAccess, Allow: networks("10.0.0.0/8")}
+	s := siteWith(t, false,
+		Route{Path: "/a", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
+		Route{Path: "/b", Farm: "web", Chain: chain, To: "/admin", Rules: guarded},
+		Route{Host: []string{"*.test"}, Path: "/c", Farm: "web", Chain: chain, To: "/", Rules: Rules{Inherit: InheritAccess}})
+	if got := s.Bypasses(); len(got) > 0 {
+		t.Errorf("got %+v", got)
+	}
+}
