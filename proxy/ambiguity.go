@@ -138,7 +138,7 @@ func (c ambiguityCheck) compareRules(own, other interpretation) string {
 		return otherAccessRules
 	case !c.isHTTPS && c.requiresHTTPS(other.routing) && !c.requiresHTTPS(own.routing):
 		return otherScheme
-	// Header rules can protect a path, by replacing a client's header or by adding a security policy.
+	// A header rule can protect a path: it may replace a client's header or add a security policy.
 	case !editsAll(own.routing, other.routing, requestFields, editsSameHeader),
 		!editsAll(own.routing, other.routing, responseFields, editsSameHeader):
 		return otherHeaderRules

@@ -267,7 +267,7 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 }
 
 // rulesOfURL returns the access rules of a path that leads to the request's farm. via rewrites the
-// path to the target, or is nil for the target itself. All interpretations must have the same rules.
+// path to the target, or is nil for the target itself. All interpretations must agree.
 func (a arrival) rulesOfURL(path urlpath.Path, via *route) ([]*filter.Rule, error) {
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
