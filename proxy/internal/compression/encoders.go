@@ -2,7 +2,6 @@ package compression
 
 import (
 	"io"
-	"math"
 	"sync"
 	"time"
 
@@ -60,7 +59,7 @@ const (
 // reserveEncoder reserves size bytes for a body of the given length, which is -1 if unknown.
 func reserveEncoder(share *memory.Share, size, length int64) bool {
 	if isShort := length >= 0 && length <= maxShortBody; !isShort && share.Used()+size > share.Limit()/4*3 {
-		recordShortage(share)
+		share.Refuse()
 		return false
 	}
 	return share.Reserve(size)
@@ -70,11 +69,8 @@ func reserveEncoder(share *memory.Share, size, length int64) bool {
 // asks before a new one first does, so streams and stalled clients are the first to give way.
 func mayRenewLease(share *memory.Share) bool {
 	if share.Used() > share.Limit()/2 {
-		recordShortage(share)
+		share.Refuse()
 		return false
 	}
 	return true
 }
-
-// recordShortage makes a reservation that fails, because the agent reports those as a finding.
-func recordShortage(share *memory.Share) { share.Reserve(math.MaxInt64 / 2) }

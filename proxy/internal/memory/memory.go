@@ -47,7 +47,7 @@ func (s *Share) Reserve(n int64) bool {
 	for {
 		used := s.used.Load()
 		if used+n > s.limit.Load() {
-			s.refusals.Add(1)
+			s.Refuse()
 			return false
 		}
 		if s.used.CompareAndSwap(used, used+n) {
@@ -55,6 +55,9 @@ func (s *Share) Reserve(n int64) bool {
 		}
 	}
 }
+
+// Refuse counts a shortage, for a feature that leaves a part of its share free.
+func (s *Share) Refuse() { s.refusals.Add(1) }
 
 // Release returns n reserved bytes to the share.
 func (s *Share) Release(n int64) { s.used.Add(-n) }
@@ -65,5 +68,5 @@ func (s *Share) Limit() int64 { return s.limit.Load() }
 // Used returns the number of reserved bytes.
 func (s *Share) Used() int64 { return s.used.Load() }
 
-// Refusals returns how often Reserve has failed.
+// Refusals returns the number of shortages.
 func (s *Share) Refusals() int64 { return s.refusals.Load() }
