@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"net/netip"
 	"runtime"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
+	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
 )
 
@@ -18,6 +20,9 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 		old = &site{shared: &filter.Site{HashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}
 	g := &filter.Site{HTTPSPort: s.HTTPSPort, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
+	if s.Routes != nil {
+		g.Networks = s.Routes.networks
+	}
 	open := func(path string) {
 		switch f := old.shared.Users[path]; {
 		case path == "" || g.Users[path] != nil:
@@ -43,6 +48,20 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 		}
 	}
 	return g
+}
+
+// takeNetworks removes the large parts of the allow and deny lists from a compiled route, because a
+// long request retains its routes across reloads. A list that is too long for the audit becomes
+// empty, but not nil.
+func (r *route) takeNetworks() netset.Lists {
+	sets := netset.Lists{Allowed: r.allowed, Denied: r.denied}
+	r.allowed, r.denied = nil, nil
+	for _, list := range []*[]netip.Prefix{&r.Allow, &r.Deny} {
+		if len(*list) > maxSolvedNetworks {
+			*list = []netip.Prefix{}
+		}
+	}
+	return sets
 }
 
 // deniesAccess reports whether the route's response is an access rule. That excludes a response for

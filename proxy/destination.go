@@ -71,14 +71,14 @@ type inverseTemplate struct {
 
 // invertTemplate returns the inverse of r.template. If the pattern discards a part of the path, as
 // ^/v\d+/(.*) does, the samples include the values that the paths of other routes give that part.
-func (rs *Routes) invertTemplate(r *route) inverseTemplate {
+func (r *route) invertTemplate(guardedPrefixes []string) inverseTemplate {
 	inv := inverseTemplate{Inverse: r.template.Inverse()}
 	inv.samples = inv.Samples(r.prefix)
 	general := slices.Clone(inv.samples)
-	for _, g := range rs.destinations().guardsByRoute[r] {
+	for _, prefix := range guardedPrefixes {
 		for _, sample := range general[:min(1, len(general))] {
-			for _, path := range [...]string{rewrite.ReplaceSegments(sample, g.prefix), g.prefix + "/x"} {
-				if len(g.prefix) <= len(r.prefix) || !inv.Matches(path) {
+			for _, path := range [...]string{rewrite.ReplaceSegments(sample, prefix), prefix + "/x"} {
+				if !inv.Matches(path) {
 					continue
 				}
 				d, _ := r.destinationOf("example.com", path, "")
@@ -105,12 +105,18 @@ func targetScope(r, via *route) (scope string, exact bool) {
 	return via.targetDir, true
 }
 
-// prepareDestinations sets up the lookups of this file. Nothing is computed until it is needed.
+// prepareDestinations sets up the lookups of this file.
 func (rs *Routes) prepareDestinations() {
 	rs.destinations = sync.OnceValue(rs.indexDestinations)
 	for _, r := range rs.all {
 		if r.template != nil && r.To != "" {
-			r.inverse = sync.OnceValue(func() inverseTemplate { return rs.invertTemplate(r) })
+			var prefixes []string // not rs, which every long request on r would retain
+			for _, g := range rs.destinations().guardsByRoute[r] {
+				if len(g.prefix) > len(r.prefix) {
+					prefixes = append(prefixes, g.prefix)
+				}
+			}
+			r.inverse = sync.OnceValue(func() inverseTemplate { return r.invertTemplate(prefixes) })
 		}
 	}
 	if slices.ContainsFunc(rs.all, checksDestination) {

@@ -15,7 +15,7 @@ import (
 )
 
 // longRequests are the ways in which a client can outlast a reload. See holdRequest.
-var longRequests = []string{"idle", "websocket"}
+var longRequests = []string{"idle", "websocket", "stream", "poll", "upload"}
 
 // holdRequest is a web server that leaves each request open, at the stage that its path names.
 func holdRequest(w http.ResponseWriter, r *http.Request) {
@@ -74,7 +74,7 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 		Route{Path: "/unused", Farm: "web"},
 	)
 	deny, allow := weak.Make(&denied[0]), weak.Make(&allowed[0])
-	set, other := weak.Make(site.Routes.all[0].denied), weak.Make(site.Routes.all[4])
+	set, other := weak.Make(site.Routes.networks[0].Denied), weak.Make(site.Routes.all[4])
 	return site, func() (parts []string) {
 		for part, isRetained := range map[string]bool{
 			"deny list": deny.Value() != nil, "allow list": allow.Value() != nil,

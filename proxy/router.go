@@ -20,6 +20,7 @@ import (
 // Routes is an immutable routing table.
 type Routes struct {
 	all           []*route
+	networks      []netset.Lists // by route index; see takeNetworks
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
 	hasConditions bool
@@ -48,6 +49,7 @@ func NewRoutes(list []Route) (*Routes, error) {
 		rt := &route{Route: r, label: r.Label(), index: i}
 		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
 		errs = append(errs, rt.compile()...)
+		rs.networks = append(rs.networks, rt.takeNetworks())
 		for _, key := range rt.uniqueKeys() {
 			if seen[key] {
 				errs = append(errs, fmt.Errorf("route %s: another route has the same %s", rt.label, key))

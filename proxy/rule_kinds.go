@@ -35,10 +35,10 @@ var ruleKinds = []ruleKind{
 		return access.Answer(r.Answer), deniesAccess(r.route)
 	}},
 	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
-		return access.Deny{Networks: access.Networks{List: r.Deny, Set: r.denied}}, r.Deny != nil
+		return access.Deny{Networks: access.NewNetworks(r.index, r.Deny, r.denied)}, r.Deny != nil
 	}},
 	{"allow", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
-		return access.Allow{Networks: access.Networks{List: r.Allow, Set: r.allowed}}, r.Allow != nil
+		return access.Allow{Networks: access.NewNetworks(r.index, r.Allow, r.allowed)}, r.Allow != nil
 	}},
 	{"client_cert", true, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return access.ClientCert{}, r.ClientCert

@@ -68,6 +68,7 @@ path = "/prefix"
 to = "http://h2c/"
 inherit = true
 buffer = true
+rewrite_location = "always"
 [[route]]
 host = "features.test"
 host_regex = '^features\.'

@@ -13,6 +13,7 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
 	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/urlpath"
 )
@@ -68,6 +69,7 @@ type Request struct {
 // therefore neither resets rate limits nor rehashes passwords.
 type Site struct {
 	HTTPSPort     uint16                    // for redirects; 0: 443
+	Networks      []netset.Lists            // by route index
 	Limiters      []*rate.Limiter           // by route index; nil for a route without a rate
 	ProxyDetector rate.ProxyDetector        // finds an undeclared proxy among limited clients
 	Users         map[string]*htpasswd.File // by path

@@ -42,6 +42,9 @@ func (s *Set) Checksum() (sum [sha256.Size]byte) {
 // Equal reports whether both sets have the same addresses.
 func (s *Set) Equal(other *Set) bool { return s.Checksum() == other.Checksum() }
 
+// Lists are the sets of one route. Either may be nil.
+type Lists struct{ Allowed, Denied *Set }
+
 // Cache builds a Set only once for routes that share one slice of networks.
 type Cache map[sliceKey]*Set
 

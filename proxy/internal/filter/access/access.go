@@ -4,6 +4,7 @@ package access
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"strconv"
@@ -32,30 +33,34 @@ func (a Answer) Explain(e *filter.Explanation) {
 func (a Answer) Identity() string { return strconv.Itoa(int(a)) }
 func (Answer) Outline() string    { return "true" }
 
-// Networks is the list of an allow or deny rule, with its set of addresses.
+// Networks describes the list of an allow or deny rule. Its addresses are in filter.Site.
 type Networks struct {
-	List []netip.Prefix
-	Set  *netset.Set
+	route    int // the index of its sets in filter.Site
+	checksum [sha256.Size]byte
+	text     string
 }
 
-func (n Networks) Identity() string { sum := n.Set.Checksum(); return string(sum[:]) }
-func (n Networks) Outline() string  { return fmt.Sprint(n.Set.Checksum()) }
-
-// Explain shows only the first networks, because the list may come from a large file.
-func (n Networks) Explain(e *filter.Explanation) {
+// NewNetworks describes the list of a route, and retains neither the list nor its set. Explain
+// shows only the first networks, because the list may come from a large file.
+func NewNetworks(route int, list []netip.Prefix, set *netset.Set) Networks {
 	const maxShown = 32
-	text := cmp.Or(strings.Trim(fmt.Sprint(n.List[:min(len(n.List), maxShown)]), "[]"), "nobody")
-	if len(n.List) > maxShown {
-		text += fmt.Sprintf(" and %d more", len(n.List)-maxShown)
+	text := cmp.Or(strings.Trim(fmt.Sprint(list[:min(len(list), maxShown)]), "[]"), "nobody")
+	if len(list) > maxShown {
+		text += fmt.Sprintf(" and %d more", len(list)-maxShown)
 	}
-	e.Add(text)
+	return Networks{route, set.Checksum(), text}
 }
+
+func (n Networks) Identity() string              { return string(n.checksum[:]) }
+func (n Networks) Outline() string               { return fmt.Sprint(n.checksum) }
+func (n Networks) Explain(e *filter.Explanation) { e.Add(n.text) }
 
 // Deny rejects the clients in its networks.
 type Deny struct{ Networks }
 
 func (d Deny) Admit(r *filter.Request) error {
-	if c := r.Client.Client; !r.IsAnyClient() && (d.Set.Contains(c) || d.Set.Contains(netset.BehindNAT64(c))) {
+	set, c := r.Site.Networks[d.route].Denied, r.Client.Client
+	if !r.IsAnyClient() && (set.Contains(c) || set.Contains(netset.BehindNAT64(c))) {
 		return failure.New(failure.ClientDenied, nil)
 	}
 	return nil
@@ -65,7 +70,7 @@ func (d Deny) Admit(r *filter.Request) error {
 type Allow struct{ Networks }
 
 func (a Allow) Admit(r *filter.Request) error {
-	if !r.IsAnyClient() && !a.Set.Contains(r.Client.Client) {
+	if !r.IsAnyClient() && !r.Site.Networks[a.route].Allowed.Contains(r.Client.Client) {
 		return failure.New(failure.ClientNotAllowed, nil)
 	}
 	return nil
