@@ -21,7 +21,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 		return nil, err
 	}
 	a.accessLog = accesslog.New(a.log)
-	a.origins = &originMonitor{dnsCache: a.dnsCache, onHealthChange: a.announceChange}
+	a.origins = &originMonitor{dnsCache: a.dnsCache, wrapDial: a.trackCheckDials, onHealthChange: a.announceChange}
 	a.farms = &farmRegistry{config: &a.config, store: a.farmStore}
 	a.readiness = a.newReadiness()
 	a.keys = &keyManager{agent: a}

@@ -26,6 +26,7 @@ import (
 type originMonitor struct {
 	component.Base
 	dnsCache       *dnscache.Cache
+	wrapDial       dialWrapper
 	onHealthChange func()
 
 	active   atomic.Pointer[[]*localOrigin]
@@ -34,7 +35,7 @@ type originMonitor struct {
 
 func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, error) {
 	before := o.list()
-	next, err := newLocalOrigins(cfg, before, o.dnsCache)
+	next, err := newLocalOrigins(cfg, before, o.dnsCache, o.wrapDial)
 	if err != nil {
 		return component.Change{}, err
 	}
@@ -92,7 +93,7 @@ type localOrigin struct {
 
 // newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
 // health state, and a changed one keeps its meter.
-func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cache) ([]*localOrigin, error) {
+func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cache, wrap dialWrapper) ([]*localOrigin, error) {
 	out := make([]*localOrigin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
 		before := originForFarm(old, c.Farm)
@@ -102,7 +103,7 @@ func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cac
 		}
 		origin, err := sampler.NewOrigin(sampler.OriginConfig{
 			Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
-			TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: healthCheckDialer(c.Reach, c.Origin, cache),
+			TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(healthCheckDialer(c.Reach, c.Origin, cache)),
 		})
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
@@ -153,6 +154,19 @@ func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) d
 			return nil, err
 		}
 		return conn, nil
+	}
+}
+
+// dialWrapper adds behavior to the dial function of a health check.
+type dialWrapper func(dnscache.NetDial) dnscache.NetDial
+
+// trackCheckDials is a dialWrapper that tells the proxy about each connection, so that the
+// proxy's keep-alive connections cannot starve health checks of the server's workers.
+func (a *Agent) trackCheckDials(dial dnscache.NetDial) dnscache.NetDial {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return a.handler.DialHealthCheck(network, addr, func() (net.Conn, error) {
+			return dial(ctx, network, addr)
+		})
 	}
 }
 

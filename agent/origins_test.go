@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/dnscache"
 )
 
 // An origin that expects the PROXY protocol would refuse a check without it. What is not the origin gets no header.
@@ -53,7 +54,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	ln := listenOn(t, "tcp", "127.0.0.1:0")
 	serves, err := newLocalOrigins(&config.Config{Serve: []config.Serve{{
 		Farm: "web", Capacity: 1, Origin: &url.URL{Scheme: "http", Host: ln.Addr().String()},
-	}}}, nil, noNames)
+	}}}, nil, noNames, func(dial dnscache.NetDial) dnscache.NetDial { return dial })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -176,6 +176,9 @@ func (at *attempt) roundTrip() error {
 		at.holdConn()
 		if err = at.sendAndReadHead(); err == nil {
 			at.conn.RecordResponse(at.sentAt, headers.ApplyKeepAlive(x.res))
+			if !at.conn.WasIdle() {
+				at.conn.CheckSpareWorker(headers.CountsDownRequests(x.res))
+			}
 			return nil
 		}
 		if err == socket.ErrStaleConn {
@@ -250,7 +253,7 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 	x.timeouts.waker.setTarget(nil, cancel)
 	x.watchClient()
 	w := pool.ConnRequest{ProxyHeader: at.proxyHeader(tries), ServerName: strings.Clone(name), MayExceedReplay: !x.body.isComplete() && !x.isGRPC()}
-	w.NoRetry, w.Candidate, w.Client = !x.canResend(), idle, x.clientKey()
+	w.NoRetry, w.Candidate, w.Client, w.PeerIsAgent = !x.canResend(), idle, x.clientKey(), at.toAgent
 	if at.dest.H2C {
 		w.SaveMemory = x.mustSaveMemory()
 		x.chargeH2CStream()
@@ -284,11 +287,12 @@ func (at *attempt) connect(p *pool.Pool, tries int) error {
 }
 
 // proxyHeader returns the PROXY protocol header for a new connection, or nil. An empty, non-nil
-// header requests an unshared HTTP/2 connection: for connection-based authentication, and for the
-// last try, because a member that sends GOAWAY every few requests could starve this one.
+// header requests an unshared HTTP/2 connection: if keep-alive is off, for connection-based
+// authentication, and for the last try, because a member that sends GOAWAY every few requests could
+// starve this one.
 func (at *attempt) proxyHeader(tries int) []byte {
 	if at.reach.ProxyProtocol == 0 {
-		if at.dest.H2C && (tries >= maxH2CTries || at.x.hasConnAuth()) {
+		if at.dest.H2C && (at.reach.Idle < 0 || tries >= maxH2CTries || at.x.hasConnAuth()) {
 			return []byte{}
 		}
 		return nil

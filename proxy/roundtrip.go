@@ -22,6 +22,10 @@ func (at *attempt) sendAndReadHead() error {
 	out := socket.NewBuffer(socket.DefaultBufferSize)
 	out.SetData(x.appendHead(out.Data(), at))
 	now := at.sentAt
+	if at.upgradeProto == "" && m.DecideLastRequest(now) {
+		head := out.Data()
+		out.SetData(append(head[:len(head)-len("\r\n")], "Connection: close\r\n\r\n"...))
+	}
 	x.timeouts.startPhase(now, x.responseHeaderTimeout())
 	x.timeouts.nextCheck = now.Add(hedging.FirstCheckDelay)
 	if x.isHedgeCopy {

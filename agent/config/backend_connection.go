@@ -32,7 +32,9 @@ type Reach struct {
 	// Connections limits the concurrent connections to one member. Default 0: no limit.
 	Connections int
 	Queue       time.Duration // how long a request may wait for a connection
-	Idle        time.Duration // how long an idle connection is kept open
+	// Idle is how long an idle connection is kept open. A negative value, which idle = "0s" sets,
+	// turns keep-alive off.
+	Idle time.Duration
 }
 
 const maxMemberConnections = 1000000
@@ -43,7 +45,7 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 		Identity:    p.readTLSIdentity(s),
 		Connections: s.Integer("connections", 0, 1, maxMemberConnections),
 		Queue:       s.Duration("queue", proxy.DefaultQueue, time.Millisecond, 10*time.Minute),
-		Idle:        s.Duration("idle", proxy.DefaultIdle, 100*time.Millisecond, time.Hour),
+		Idle:        readIdleTimeout(s),
 	}
 	r.Identity.ClientCert = p.readClientCertificate(s)
 	r.SendProxy = map[string]int{"v1": 1, "v2": 2}[s.Enum("send_proxy", "", "v1", "v2")]
@@ -60,6 +62,20 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 		}
 	}
 	return r
+}
+
+// readIdleTimeout reads idle. It returns a negative value for "0s", because zero means the default
+// in a [proxy.Reach].
+func readIdleTimeout(s *section) time.Duration {
+	idle := s.Duration("idle", proxy.DefaultIdle, 0, time.Hour)
+	switch {
+	case idle == 0:
+		return -1
+	case idle < 100*time.Millisecond:
+		s.Wrong(s.LineOf("idle"), `%s is %s: use at least 100ms, or "0s" to turn keep-alive off`,
+			s.FullKey("idle"), idle)
+	}
+	return idle
 }
 
 // readTLSIdentity reads ca and server_name.

@@ -342,7 +342,7 @@ retry_on = 503
 		`17: serve.send_proxy is a number: use a string, such as "v2"`,
 		"18: serve.connections is 0: use a number from 1 to 1000000",
 		`19: serve.queue is 0 without a unit: use a duration from 1ms to 10m, such as "1s"`,
-		"20: serve.idle is 2h: use a duration from 100ms to 1h",
+		"20: serve.idle is 2h: use a duration from 0s to 1h",
 		`23: farm.send_proxy is "v3": use "v1" or "v2"`,
 		"28: route.retry_on has 501: use only 500, 502, 503, 504",
 		"28: route.retry_on has a string in its list: use only 500, 502, 503, 504, without quotes",

@@ -20,6 +20,9 @@ type Conn struct {
 	Pin             *Pin         // non-nil if authentication has pinned it to a client
 	serverName      string       // see ConnRequest.ServerName
 	resolved        ResolvedAddr // set if the member has a host name; zero for a stream
+	arrival         *arrival     // nil if the server's workers are not watched
+	server          *server      // arrival.server, or nil
+	lastRequest     bool         // the server was asked to close it
 	closed          bool         // written under pool.mu
 	socket.Stream
 	tlsConfig *tls.Config // the Options.TLS with which it was dialed
@@ -68,6 +71,7 @@ func (c *Conn) closeKeepingSlot() bool {
 	c.pool.mu.Unlock()
 	if open {
 		_ = c.Conn().Close() // there is nothing left to send
+		c.arrival.markClosed(false)
 	}
 	return open
 }
@@ -105,8 +109,20 @@ func (c *Conn) ClosedByPeer() bool {
 // WasIdle reports whether the connection was reused or idle, so the member may have closed it.
 func (c *Conn) WasIdle() bool { return c.uses > 0 || !c.idleSince.IsZero() }
 
+// DecideLastRequest reports whether the next request must be the connection's last, because
+// keep-alive is off. The caller should then ask the server to close the connection, so that this
+// host does not run out of ports in TIME_WAIT. Connection-based authentication needs keep-alive.
+func (c *Conn) DecideLastRequest(now time.Time) bool {
+	c.lastRequest = c.Pin == nil && c.h2cStream == nil &&
+		(c.pool.settings.Load().IdleTimeout < 0 || c.server != nil && !c.server.allowsKeepAlive(now))
+	return c.lastRequest
+}
+
 // Reusable reports whether the connection can be reused, even if only by one client.
 func (c *Conn) Reusable() bool {
+	if c.lastRequest {
+		return false
+	}
 	if c.Pin != nil {
 		return c.Pin.Challenged
 	}

@@ -84,26 +84,29 @@ const LastResortDialTimeout = 4 * time.Second
 // connect timeout. A live but busy server may be slow to handshake, so if there is no other member
 // to try, the handshake gets the response timeout.
 func (p *Pool) Dial(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn, error) {
+	conn, a, err := p.dial(ctx, s, w)
+	a.markClosed(false) // the caller will not report on the connection
+	return conn, err
+}
+
+// dial is Dial for a pooled connection. It also returns the connection's arrival, which may be nil.
+func (p *Pool) dial(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn, *arrival, error) {
 	limit := s.ConnectTimeout
 	if w.LastResortTimeout > 0 {
 		limit = max(limit, LastResortDialTimeout)
 	}
 	dialCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	dial := p.set.Config.Dial
-	if dial == nil {
-		dial = DialTCP
-	}
-	conn, err := p.connect(dialCtx, func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, s.localAddr, addr) })
+	conn, a, err := p.connectTracked(dialCtx, s, w)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err = writeWithContext(dialCtx, conn, w.ProxyHeader); err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("PROXY header to %s: %w", p.Addr, err)
+		return nil, nil, fmt.Errorf("PROXY header to %s: %w", p.Addr, err)
 	}
 	if s.tlsConfig == nil {
-		return conn, nil
+		return conn, a, nil
 	}
 	if w.LastResortTimeout > limit {
 		p.set.deadHosts.watch(conn, nil)
@@ -113,9 +116,30 @@ func (p *Pool) Dial(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn,
 	tlsConn, err := p.handshake(dialCtx, s, conn, w.ServerName)
 	if err != nil {
 		_ = conn.Close()
-		return nil, err
+		a.markClosed((&DialError{err}).Timeout())
+		return nil, nil, err
 	}
-	return tlsConn, nil
+	a.markAccepted()
+	return tlsConn, a, nil
+}
+
+// connectTracked connects to the member. The arrival is nil for the kinds of connections that
+// are not watched: HTTP/2, those to agents, and those with a PROXY header, which are never shared.
+func (p *Pool) connectTracked(ctx context.Context, s *Settings, w *ConnRequest) (net.Conn, *arrival, error) {
+	connect := func() (net.Conn, error) {
+		return p.connect(ctx, func(ctx context.Context, addr string) (net.Conn, error) {
+			return p.set.Config.Dial(ctx, s.localAddr, addr)
+		})
+	}
+	if p.H2C || w.PeerIsAgent || w.ProxyHeader != nil {
+		conn, err := connect()
+		return conn, nil, err
+	}
+	file, isSocket := node.SocketPath(p.Addr)
+	if !isSocket {
+		file = ""
+	}
+	return p.set.dialTracked(p, file, connect)
 }
 
 // isMemberFailure reports whether a dial error counts against the member. A timeout may be only a

@@ -65,6 +65,12 @@ func (h *keepAliveHistory) recordProvenIdle(idle time.Duration) {
 // RecordResponse records that the member answered a request that was sent at the given time.
 // timeout is the idle timeout that the response announces, or 0.
 func (c *Conn) RecordResponse(sent time.Time, timeout time.Duration) {
+	if c.server != nil {
+		c.server.recordResponse(sent)
+		if c.uses == 0 {
+			c.arrival.markAccepted()
+		}
+	}
 	h := &c.pool.history
 	if idle := int64(timeout - min(timeout/2, time.Second)); idle != h.announcedIdle.Load() {
 		h.announcedIdle.Store(idle)

@@ -47,6 +47,7 @@ type ConnRequest struct {
 	LastResortTimeout time.Duration
 
 	MayExceedReplay bool   // the body may exceed the replay buffer, which prevents a retry
+	PeerIsAgent     bool   // the member is an agent, which has no workers to run out of
 	SaveMemory      bool   // an HTTP/2 stream should get a small flow control window
 	Client          uint64 // identifies the client, as for Conn.Hold
 
@@ -141,15 +142,18 @@ func (p *Pool) openConn(ctx context.Context, s *Settings, w *ConnRequest) (c *Co
 		c.h2cStream, c.uses = st, st.PriorStreams()
 		return c, dialed, nil
 	}
-	nc, err := p.Dial(ctx, s, w)
+	nc, a, err := p.dial(ctx, s, w)
 	freed := p.set.CloseIdleOnEMFILE(err)
 	if freed {
-		nc, err = p.Dial(ctx, s, w)
+		nc, a, err = p.dial(ctx, s, w)
 	}
 	if err != nil {
 		return nil, true, err
 	}
 	c = newConn(p, s, nc, w)
+	if a != nil {
+		c.arrival, c.server = a, a.server
+	}
 	c.resolved = p.ResolvedAddrOf(nc, p.set.Config.Now())
 	return c, true, nil
 }
@@ -258,13 +262,22 @@ func (p *Pool) putBack(c *Conn, now time.Time) {
 		c.Drop()
 		return
 	}
+	if c.server != nil && c.server.watching.Load() {
+		p.mu.Lock()
+		p.endHold(c) // its request is over, even if a probe takes it
+		p.mu.Unlock()
+		if c.server.recordKeepAlive(c, now) {
+			return
+		}
+	}
 	p.mu.Lock()
 	s := p.settings.Load()
 	p.endHold(c)
 	first := p.nextWaiter()
 	c.idleSince = now
 	switch {
-	case p.removed, p.numConns > s.maxConns, !s.canReuse(c), first != nil && !first.Value.(*waiter).canReuse(c):
+	case p.removed, p.numConns > s.maxConns, !s.canReuse(c), c.server != nil && !c.server.allowsKeepAlive(now),
+		first != nil && !first.Value.(*waiter).canReuse(c):
 		p.mu.Unlock()
 		c.Drop()
 	case first != nil:

@@ -1,7 +1,7 @@
 // Package pool dials and reuses connections to members. Each destination has a pool with a
-// connection limit and a wait queue. The package also detects dead hosts and DNS changes, and pins
-// connections to clients that use connection-based authentication such as NTLM. It does not handle
-// requests.
+// connection limit and a wait queue. The package also detects dead hosts, DNS changes and servers
+// whose workers are held by idle connections, and pins connections to clients that use
+// connection-based authentication such as NTLM. It does not handle requests.
 //
 // A [Conn] from [Pool.TakeIdle] or [Pool.Open] must be passed to one of [Conn.Release],
 // [Conn.ReleaseUnused], [Conn.Drop] and [PinnedConns.Put].
@@ -52,7 +52,7 @@ type Options struct {
 	TLS           *tls.Config
 	ProxyProtocol int
 	Conns         int
-	Queue, Idle   time.Duration
+	Queue, Idle   time.Duration // a negative Idle turns keep-alive off
 }
 
 const (
@@ -75,6 +75,10 @@ type Config struct {
 	LocalAddr func() netip.Addr           // source address to agents; nil or invalid means any
 	Now       func() time.Time            // nil means time.Now
 	Streams   func(*Pool) StreamTransport // creates the transport for an HTTP/2 destination
+
+	// OnWorkerLimit is called when keep-alive to a server is turned off for a period, because open
+	// connections held all of its workers. It may be nil.
+	OnWorkerLimit func(addr string, period time.Duration)
 }
 
 // Set holds one pool per destination. Pools survive reloads. A single timer closes expired idle
@@ -83,11 +87,13 @@ type Set struct {
 	Config    Config
 	byDest    atomic.Pointer[map[Destination]*Pool] // copy-on-write; replaced under mu
 	deadHosts deadHostDetector
-	nextSweep atomic.Int64 // when timer fires (see node.Nanos); MaxInt64 means never
+	nextSweep atomic.Int64  // when timer fires (see node.Nanos); MaxInt64 means never
+	dialClock atomic.Uint64 // advances at the start and end of each dial, to order them
 
-	mu       sync.Mutex // lock before any Pool.mu
+	mu       sync.Mutex // lock before any Pool.mu or server.mu
 	timer    *time.Timer
-	prunedAt time.Time // when unused pools were last pruned
+	prunedAt time.Time          // when unused pools were last pruned
+	servers  map[string]*server // by remote address
 }
 
 // NewSet returns an empty Set.
@@ -98,7 +104,10 @@ func NewSet(cfg Config) *Set {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	ps := &Set{Config: cfg, prunedAt: cfg.Now()}
+	if cfg.Dial == nil {
+		cfg.Dial = DialTCP
+	}
+	ps := &Set{Config: cfg, prunedAt: cfg.Now(), servers: map[string]*server{}}
 	ps.byDest.Store(&map[Destination]*Pool{})
 	ps.nextSweep.Store(math.MaxInt64)
 	return ps
@@ -180,7 +189,7 @@ func (ps *Set) sweep() {
 }
 
 // pruneUnusedPools removes pools that are empty and were not requested since the last pruning. It
-// returns when to prune next, or zero if no pools remain.
+// returns when to prune next, or zero if no pools or servers remain.
 func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -190,8 +199,9 @@ func (ps *Set) pruneUnusedPools(now time.Time) time.Time {
 		all = maps.Clone(all)
 		maps.DeleteFunc(all, func(_ Destination, p *Pool) bool { return p.retireIfUnused() })
 		ps.byDest.Store(&all)
+		maps.DeleteFunc(ps.servers, func(_ string, s *server) bool { return s.forgetRemovedPools(all, now) })
 	}
-	if len(all) == 0 {
+	if len(all) == 0 && len(ps.servers) == 0 {
 		return time.Time{}
 	}
 	return ps.prunedAt.Add(UnusedPoolTTL)
@@ -203,6 +213,9 @@ func (ps *Set) CloseIdle() {
 	ps.nextSweep.Store(math.MaxInt64)
 	if ps.timer != nil {
 		ps.timer.Stop()
+	}
+	for _, s := range ps.servers {
+		s.stopProbing()
 	}
 	ps.mu.Unlock()
 	for _, p := range *ps.byDest.Load() {
@@ -262,7 +275,8 @@ func (d Destination) newSettings(r *Options, connect time.Duration, from netip.A
 
 // canReuse reports whether c may be shared between clients under these settings.
 func (s *Settings) canReuse(c *Conn) bool {
-	return !c.sentProxyHeader && s.options.ProxyProtocol == 0 && c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
+	return s.IdleTimeout >= 0 && !c.sentProxyHeader && s.options.ProxyProtocol == 0 &&
+		c.tlsConfig == s.options.TLS && c.localAddr == s.localAddr
 }
 
 // CloseIdleOnEMFILE reports whether err is EMFILE, and if so closes all pools' idle connections.

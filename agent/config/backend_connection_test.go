@@ -1,0 +1,24 @@
+package config
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/candidacy"
+)
+
+func TestIdleZeroTurnsKeepAliveOff(t *testing.T) {
+	const serve = "cluster = 'web'\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
+	for line, want := range map[string]time.Duration{
+		"": 4 * time.Second, "idle = '0s'": -1, "idle = '100ms'": 100 * time.Millisecond,
+	} {
+		if got := good(t, serve+line, host()).Serve[0].Reach.Idle; got != want {
+			t.Errorf("%q: Idle is %v, want %v", line, got, want)
+		}
+	}
+	_, err := Parse("f", []byte(serve+"idle = '99ms'"), host(), candidacy.Builtin())
+	if want := `use at least 100ms, or "0s"`; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got error %v, want %q", err, want)
+	}
+}

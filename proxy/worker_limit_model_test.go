@@ -1,0 +1,161 @@
+package proxy
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// workerServer models a web server at ownAddr. A request for /DURATION takes that long.
+type workerServer struct {
+	workers     int  // each is bound to a connection until that closes; 0: no limit
+	apache      bool // send Apache's Keep-Alive header, and close after 100 requests
+	eventLoop   bool // a request blocks all other work
+	ignoresEOF  bool // keep a connection open after the client has half-closed it
+	acceptDelay time.Duration
+	tls         *tls.Config
+
+	backlog chan *queuedConn
+	loop    chan struct{} // holds a value while the event loop is blocked
+
+	conns, probes, lastRequests atomic.Int64 // conns excludes the probes, which send nothing
+}
+
+// start runs the server until the test ends.
+func (s *workerServer) start(l *lab) {
+	s.backlog, s.loop = make(chan *queuedConn, 4096), make(chan struct{}, 1)
+	done := l.t.Context().Done()
+	for range max(s.workers, 1) {
+		go func() {
+			for {
+				select {
+				case c := <-s.backlog:
+					if s.workers > 0 {
+						s.serve(c)
+					} else {
+						go s.serve(c)
+					}
+				case <-done:
+					return
+				}
+			}
+		}()
+	}
+}
+
+// work takes d, during which an event loop does nothing else.
+func (s *workerServer) work(d time.Duration, then func()) {
+	if s.eventLoop {
+		s.loop <- struct{}{}
+		defer func() { <-s.loop }()
+	}
+	time.Sleep(d)
+	then()
+}
+
+func (s *workerServer) serve(queued *queuedConn) {
+	var c net.Conn = queued
+	defer s.work(0, func() { _ = queued.Close() })
+	time.Sleep(s.acceptDelay)
+	if s.tls != nil {
+		c = tls.Server(c, s.tls)
+	}
+	r := bufio.NewReader(c)
+	for n := 1; ; n++ {
+		req, err := http.ReadRequest(r)
+		if err != nil {
+			if n == 1 {
+				s.probes.Add(1)
+			}
+			if n == 1 && s.ignoresEOF {
+				time.Sleep(4 * time.Second)
+			}
+			return
+		}
+		if n == 1 {
+			s.conns.Add(1)
+		}
+		header, last := "", req.Close || s.apache && n == 100
+		if req.Close {
+			s.lastRequests.Add(1)
+		}
+		if last {
+			header = "Connection: close\r\n"
+		} else if s.apache {
+			header = "Keep-Alive: timeout=5, max=100\r\n"
+		}
+		d, _ := time.ParseDuration(req.URL.Path[strings.LastIndex(req.URL.Path, "/")+1:])
+		s.work(d, func() { _, _ = io.WriteString(c, "HTTP/1.1 204 No Content\r\n"+header+"\r\n") })
+		if last {
+			return
+		}
+	}
+}
+
+// dial connects like TCP: the kernel completes the handshake and buffers data before an accept.
+func (s *workerServer) dial(context.Context, netip.Addr, string) (net.Conn, error) {
+	near, far := net.Pipe()
+	c := &queuedConn{Conn: far, data: make(chan []byte, 16), eof: make(chan struct{})}
+	s.backlog <- c
+	return &halfClosingConn{Conn: near, peer: c}, nil
+}
+
+// queuedConn is the server's end of a connection.
+type queuedConn struct {
+	net.Conn
+	data   chan []byte
+	eof    chan struct{}
+	unread []byte
+}
+
+// Read gives up after Apache's keep-alive timeout.
+func (c *queuedConn) Read(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		select {
+		case c.unread = <-c.data:
+		case <-c.eof:
+			return 0, io.EOF
+		case <-time.After(5 * time.Second):
+			return 0, os.ErrDeadlineExceeded
+		}
+	}
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+// halfClosingConn is the client's end of a connection.
+type halfClosingConn struct {
+	net.Conn
+	peer        *queuedConn
+	writeClosed atomic.Bool
+}
+
+func (c *halfClosingConn) Write(b []byte) (int, error) {
+	c.peer.data <- append([]byte(nil), b...)
+	return len(b), nil
+}
+
+func (c *halfClosingConn) CloseWrite() error {
+	if !c.writeClosed.Swap(true) {
+		close(c.peer.eof)
+	}
+	return nil
+}
+
+func (c *halfClosingConn) Close() error {
+	_ = c.CloseWrite()
+	return c.Conn.Close()
+}
+
+func (c *halfClosingConn) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(ownAddr))
+}

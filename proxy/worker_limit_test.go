@@ -1,0 +1,340 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/proxy/internal/certtest"
+)
+
+// workerSite describes how requests reach a workerServer.
+type workerSite struct {
+	fronts    int  // agents that have the server as a static member; 0 means 1
+	twoAgents bool // the server is the origin of a second agent instead
+	twoFarms  bool // it is a member of two farms
+	reach     Reach
+	noProbes  bool // connections cannot be half-closed, so the pools know no worker limits
+}
+
+// start runs the agents and the server. The function that it returns sends request number i, which
+// takes the server d, and returns its latency.
+func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Duration) time.Duration) {
+	s.start(l)
+	fronts, paths := []string{frontAddr}, []string{"/"}
+	if w.twoAgents {
+		l.frontAndMember(l.toWeb(), w.reach)
+	} else {
+		url := "http://" + ownAddr
+		if s.tls != nil {
+			url = "https://" + ownAddr
+		}
+		l.addPhysical("web", "a", url)
+		l.addPhysical("api", "a", url)
+		site := &Site{
+			Routes:    l.routes(Route{Path: "/", Farm: "web", Chain: l.chain()}, Route{Path: "/api/", Farm: "api", Chain: l.chain()}),
+			Physicals: map[string]Reach{"web": w.reach, "api": w.reach},
+		}
+		l.agent("front", frontAddr, site)
+		for i := 1; i < w.fronts; i++ {
+			fronts = append(fronts, agentAt(i))
+			l.agent(fmt.Sprint("front", i), agentAt(i), site)
+		}
+		if w.twoFarms {
+			paths = append(paths, "/api/")
+		}
+	}
+	for _, h := range l.handler {
+		h.pools.Config.Dial = func(ctx context.Context, from netip.Addr, addr string) (net.Conn, error) {
+			if addr != ownAddr {
+				return l.net.dial(ctx, from, addr)
+			}
+			c, err := s.dial(ctx, from, addr)
+			if w.noProbes {
+				c = struct{ net.Conn }{c}
+			}
+			return c, err
+		}
+	}
+	return func(i int, d time.Duration) time.Duration {
+		start := time.Now()
+		res := l.sendTo(fronts[i%len(fronts)], clientAddr, request("GET", paths[i%len(paths)]+d.String()))
+		if res.StatusCode != 204 {
+			l.t.Errorf("request %d: status %d", i, res.StatusCode)
+		}
+		return time.Since(start)
+	}
+}
+
+// randomLoad is a reproducible sequence of requests with exponentially distributed gaps.
+type randomLoad struct {
+	seed     uint64
+	requests int
+	gap      time.Duration
+	duration func(*rand.Rand) time.Duration
+}
+
+func exponential(mean time.Duration) func(*rand.Rand) time.Duration {
+	return func(r *rand.Rand) time.Duration {
+		return time.Duration(r.ExpFloat64()*float64(mean)).Round(time.Microsecond) + time.Millisecond
+	}
+}
+
+// run sends the requests to a new site, and returns their sorted latencies.
+func (load randomLoad) run(t *testing.T, w workerSite, s *workerServer) []time.Duration {
+	latencies := make([]time.Duration, load.requests)
+	inLab(t, func(t *testing.T, l *lab) {
+		send, r := w.start(l, s), rand.New(rand.NewPCG(load.seed, 1))
+		var wg sync.WaitGroup
+		for i := range latencies {
+			time.Sleep(time.Duration(r.ExpFloat64() * float64(load.gap)))
+			target, d := r.IntN(6), load.duration(r)
+			wg.Go(func() { latencies[i] = send(target, d) })
+		}
+		wg.Wait()
+	})
+	slices.Sort(latencies)
+	return latencies
+}
+
+// idealP90 returns the 90th percentile of the latency if a free worker takes the oldest request.
+func (load randomLoad) idealP90(workers int) time.Duration {
+	r, freeAt := rand.New(rand.NewPCG(load.seed, 1)), make([]time.Duration, workers)
+	var now time.Duration
+	var latencies []time.Duration
+	for range load.requests {
+		now += time.Duration(r.ExpFloat64() * float64(load.gap))
+		_, d := r.IntN(6), load.duration(r)
+		slices.Sort(freeAt)
+		freeAt[0] = max(freeAt[0], now) + d
+		latencies = append(latencies, freeAt[0]-now)
+	}
+	slices.Sort(latencies)
+	return latencies[load.requests*9/10]
+}
+
+// sendBurst sends n requests that take d, almost at once, and returns when the last one ended.
+func sendBurst(send func(int, time.Duration) time.Duration, n int, d time.Duration) time.Duration {
+	start := time.Now()
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() { send(i, d) })
+		time.Sleep(10 * time.Microsecond) // for a fixed order
+	}
+	wg.Wait()
+	return time.Since(start)
+}
+
+func TestWorkerLimitKeepsLatencyLow(t *testing.T) {
+	load := randomLoad{1, 250, time.Second / 24, exponential(100 * time.Millisecond)} // 60% load
+	for name, site := range map[string]workerSite{
+		"one agent":        {},
+		"two agents":       {twoAgents: true},
+		"two farms":        {twoFarms: true},
+		"two fronts":       {fronts: 2},
+		"connection limit": {reach: Reach{Conns: 6, Queue: time.Minute}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := load.run(t, site, &workerServer{workers: 4, apache: site.fronts > 1})
+			if p90, ideal := got[len(got)*9/10], load.idealP90(4); p90 > ideal*12/10 {
+				t.Errorf("p90 is %v, want at most 1.2 times %v", p90, ideal)
+			}
+		})
+	}
+}
+
+func TestWorkerLimitUnderBursts(t *testing.T) {
+	cert := certtest.SelfSigned(t, "example.com")
+	for name, secure := range map[string]bool{"http": false, "https": true} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				s, site := &workerServer{workers: 4}, workerSite{}
+				if secure {
+					s.tls = &tls.Config{Certificates: []tls.Certificate{cert}, SessionTicketsDisabled: true}
+					site.reach.TLS = &tls.Config{InsecureSkipVerify: true}
+				}
+				send := site.start(l, s)
+				for i, limit := range []time.Duration{1200 * time.Millisecond, 610 * time.Millisecond} {
+					if took := sendBurst(send, 12, 200*time.Millisecond); took > limit {
+						t.Errorf("burst %d took %v, want at most %v", i, took, limit)
+					}
+					time.Sleep(time.Second)
+				}
+				if n := s.lastRequests.Load(); n != 12 {
+					t.Errorf("%d requests had Connection: close, want the second burst", n)
+				}
+			})
+		})
+	}
+}
+
+func TestBusyConnectionsDoNotStarveNewOnes(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		send := workerSite{}.start(l, &workerServer{workers: 4})
+		var wg sync.WaitGroup
+		for i := range 5 {
+			wg.Go(func() {
+				for range 60 {
+					if took := send(0, 10*time.Millisecond); took > 250*time.Millisecond {
+						t.Errorf("a request of client %d took %v", i, took)
+					}
+				}
+			})
+			time.Sleep(2100 * time.Microsecond)
+		}
+		wg.Wait()
+	})
+}
+
+// The first front has no waiting request that could tell it about the limit.
+func TestFrontLeavesApacheWorkersToAnother(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		send := workerSite{fronts: 2}.start(l, &workerServer{workers: 4, apache: true})
+		sendBurst(func(_ int, d time.Duration) time.Duration { return send(0, d) }, 4, 50*time.Millisecond)
+		if took := send(1, 50*time.Millisecond); took > 300*time.Millisecond {
+			t.Errorf("a request through the second front took %v", took)
+		}
+	})
+}
+
+func TestIdleConnectionsDoNotStarveHealthChecks(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s := &workerServer{workers: 4}
+		sendBurst(workerSite{}.start(l, s), 4, 50*time.Millisecond)
+		c, _ := l.handler["front"].DialHealthCheck("tcp", ownAddr, func() (net.Conn, error) {
+			return s.dial(t.Context(), netip.Addr{}, ownAddr)
+		})
+		defer c.Close()
+		start := time.Now()
+		_, _ = io.WriteString(c, "GET /1ms HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+		l.read(c, "GET")
+		if took := time.Since(start); took > 200*time.Millisecond {
+			t.Errorf("the check took %v", took)
+		}
+	})
+}
+
+func TestKeepAliveResumesAfterWorkerLimit(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s := &workerServer{workers: 2}
+		send := workerSite{}.start(l, s)
+		isOff := func() bool {
+			before := s.lastRequests.Load()
+			send(0, time.Millisecond)
+			return s.lastRequests.Load() > before
+		}
+		for _, period := range []time.Duration{time.Minute, 4 * time.Minute} {
+			sendBurst(send, 5, 100*time.Millisecond)
+			time.Sleep(period - 2*time.Second)
+			if !isOff() {
+				t.Errorf("keep-alive resumed before %v", period)
+			}
+			time.Sleep(3 * time.Second)
+			if isOff() {
+				t.Errorf("keep-alive is still off after %v", period)
+			}
+		}
+	})
+}
+
+func TestNoWorkerLimitCausesNoReconnects(t *testing.T) {
+	const ms = time.Millisecond
+	spread := func(r *rand.Rand) time.Duration { return ms << r.IntN(13) }
+	longPolls := func(r *rand.Rand) time.Duration {
+		if r.IntN(5) == 0 {
+			return 25 * time.Second
+		}
+		return 20 * ms
+	}
+	for _, tc := range []struct {
+		name      string
+		server    func() *workerServer
+		gap       time.Duration
+		duration  func(*rand.Rand) time.Duration
+		maxProbes int64
+		maxExtra  int64 // connections
+	}{
+		{"fast", nil, 5 * ms, exponential(3 * ms), 0, 0},
+		{"slow", nil, 100 * ms, exponential(time.Second), 4, 0},
+		{"wide spread", nil, 100 * ms, spread, 4, 0},
+		{"long polls", nil, 100 * ms, longPolls, 4, 0},
+		{"Apache event", func() *workerServer { return &workerServer{apache: true} }, 50 * ms, exponential(100 * ms), 7, 0},
+		{"tunnel", func() *workerServer { return &workerServer{acceptDelay: 300 * ms} }, 100 * ms, exponential(200 * ms), 4, 0},
+		// These cannot be told from a worker limit without closing a few connections.
+		{"blocked event loop", func() *workerServer { return &workerServer{eventLoop: true} }, 200 * ms, exponential(100 * ms), 6, 6},
+		{"probes ignored", func() *workerServer { return &workerServer{ignoresEOF: true} }, 100 * ms, exponential(300 * ms), 4, 12},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			with, without := &workerServer{}, &workerServer{}
+			if tc.server != nil {
+				with, without = tc.server(), tc.server()
+			}
+			load := randomLoad{1, 120, tc.gap, tc.duration}
+			load.run(t, workerSite{}, with)
+			load.run(t, workerSite{noProbes: true}, without)
+			conns, want := with.conns.Load(), without.conns.Load()
+			if conns > want+tc.maxExtra || with.probes.Load() > tc.maxProbes || with.lastRequests.Load() > 0 {
+				t.Errorf("%d connections (%d without probing), %d probes, %d requests without keep-alive",
+					conns, want, with.probes.Load(), with.lastRequests.Load())
+			}
+		})
+	}
+}
+
+func TestNegativeIdleTurnsKeepAliveOff(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s := &workerServer{}
+		send := workerSite{reach: Reach{Idle: -1}}.start(l, s)
+		for i := range 3 {
+			send(i, time.Millisecond)
+		}
+		if conns, last := s.conns.Load(), s.lastRequests.Load(); conns != 3 || last != 3 {
+			t.Errorf("3 requests used %d connections, and %d had Connection: close", conns, last)
+		}
+	})
+}
+
+func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
+	t.Run("h2c", func(t *testing.T) {
+		inLab(t, func(t *testing.T, l *lab) {
+			srv := &http.Server{Handler: named("ok"), Protocols: new(http.Protocols)}
+			srv.Protocols.SetUnencryptedHTTP2(true)
+			ln := l.net.listen(ownAddr)
+			go func() { _ = srv.Serve(ln) }()
+			t.Cleanup(func() { _ = srv.Close() })
+			own := origin("web", ownAddr)
+			own.URL.Scheme, own.Reach.Idle = "h2c", -1
+			l.agent("front", frontAddr, &Site{Origins: []*Origin{own}})
+			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.dialled(ownAddr) != 2 {
+				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.dialled(ownAddr))
+			}
+		})
+	})
+	for name, tc := range map[string]struct {
+		headers []string
+		want    []string
+	}{
+		"WebSocket": {[]string{"Connection: upgrade", "Upgrade: websocket"}, []string{"upgrade"}},
+		"NTLM":      {[]string{"Authorization: NTLM TlRMTVNTUAABAAAA"}, nil},
+		"trailers":  {[]string{"Connection: TE", "TE: trailers"}, []string{"TE", "close"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.serve(ownAddr, http.HandlerFunc(echo))
+				l.frontAndMember(l.toWeb(), Reach{Idle: -1})
+				if got := field(l.get("/", tc.headers...).body, "Connection"); !slices.Equal(got, tc.want) {
+					t.Errorf("Connection is %q, want %q", got, tc.want)
+				}
+			})
+		})
+	}
+}
