@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"backhand/proxy/internal/certtest"
@@ -206,20 +207,78 @@ func TestFrontLeavesApacheWorkersToAnother(t *testing.T) {
 	})
 }
 
+// check runs a health check that takes the server d, and reports whether it passed within limit.
+func (s *workerServer) check(l *lab, d, limit time.Duration) bool {
+	c, _ := l.handler["front"].DialHealthCheck("tcp", ownAddr, func() (net.Conn, error) {
+		return s.dial(l.t.Context(), netip.Addr{}, ownAddr)
+	})
+	defer c.Close()
+	_ = c.SetReadDeadline(time.Now().Add(limit))
+	_, _ = io.WriteString(c, "GET /"+d.String()+" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+	_, err := c.Read(make([]byte, 1024))
+	return err == nil
+}
+
 func TestIdleConnectionsDoNotStarveHealthChecks(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := &workerServer{workers: 4}
 		sendBurst(workerSite{}.start(l, s), 4, 50*time.Millisecond)
-		c, _ := l.handler["front"].DialHealthCheck("tcp", ownAddr, func() (net.Conn, error) {
-			return s.dial(t.Context(), netip.Addr{}, ownAddr)
-		})
-		defer c.Close()
-		start := time.Now()
-		_, _ = io.WriteString(c, "GET /1ms HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
-		l.read(c, "GET")
-		if took := time.Since(start); took > 200*time.Millisecond {
-			t.Errorf("the check took %v", took)
+		if !s.check(l, time.Millisecond, 200*time.Millisecond) {
+			t.Error("the check timed out")
 		}
+	})
+}
+
+func TestStarvedHealthCheckEndsProbeBackoff(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s := &workerServer{workers: 4}
+		send := workerSite{}.start(l, s)
+		for range 8 { // slow checks cause probes that find a free worker
+			send(0, time.Millisecond)
+			s.check(l, 900*time.Millisecond, time.Second)
+		}
+		sendBurst(send, 4, 10*time.Millisecond)
+		if !s.check(l, time.Millisecond, time.Second) && !s.check(l, time.Millisecond, time.Second) {
+			t.Error("two checks in a row timed out")
+		}
+	})
+}
+
+func TestPausesAreNoWorkerLimit(t *testing.T) {
+	t.Run("server", func(t *testing.T) {
+		inLab(t, func(t *testing.T, l *lab) {
+			s := &workerServer{eventLoop: true}
+			send := workerSite{}.start(l, s)
+			for range 4 {
+				send(0, time.Millisecond)
+				go s.work(800*time.Millisecond, func() {})
+				synctest.Wait()
+				s.check(l, time.Millisecond, time.Second)
+				time.Sleep(time.Second)
+			}
+			if n := s.lastRequests.Load(); n != 4 {
+				t.Errorf("%d requests had Connection: close, want only the 4 checks", n)
+			}
+		})
+	})
+	t.Run("agent", func(t *testing.T) {
+		inLab(t, func(t *testing.T, l *lab) {
+			s := &workerServer{eventLoop: true}
+			send := workerSite{}.start(l, s)
+			resumeAt := time.Now().Add(100 * time.Millisecond) // during the probe
+			l.handler["front"].pools.Config.Now = func() time.Time {
+				if now := time.Now(); now.Before(resumeAt) {
+					return now
+				}
+				return time.Now().Add(time.Second)
+			}
+			send(0, time.Millisecond)
+			s.check(l, 160*time.Millisecond, time.Second)
+			send(0, time.Millisecond)
+			if n := s.conns.Load(); n != 2 {
+				t.Errorf("%d connections, want one for the requests and one for the check", n)
+			}
+		})
 	})
 }
 
@@ -269,8 +328,9 @@ func TestNoWorkerLimitCausesNoReconnects(t *testing.T) {
 		{"long polls", nil, 100 * ms, longPolls, 4, 0},
 		{"Apache event", func() *workerServer { return &workerServer{apache: true} }, 50 * ms, exponential(100 * ms), 7, 0},
 		{"tunnel", func() *workerServer { return &workerServer{acceptDelay: 300 * ms} }, 100 * ms, exponential(200 * ms), 4, 0},
-		// These cannot be told from a worker limit without closing a few connections.
+		// Some of these cannot be told from a worker limit without closing a few connections.
 		{"blocked event loop", func() *workerServer { return &workerServer{eventLoop: true} }, 200 * ms, exponential(100 * ms), 6, 6},
+		{"overloaded event loop", func() *workerServer { return &workerServer{eventLoop: true} }, 4 * ms, func(*rand.Rand) time.Duration { return 10 * ms }, 3, 0},
 		{"probes ignored", func() *workerServer { return &workerServer{ignoresEOF: true} }, 100 * ms, exponential(300 * ms), 4, 12},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -112,7 +112,7 @@ func (p *workerProbe) run(ctx context.Context) (evidence int) {
 			p.cancel()
 		case now.Sub(lastResponse) < p.silence:
 			wait -= now.Sub(lastResponse)
-		case now.Sub(due) < p.silence: // otherwise this host has stalled, and responses may be unread
+		case now.Sub(due) < p.silence: // otherwise this host has stalled, and data may be unread
 			p.closeKeptAlive()
 		}
 	}
