@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
@@ -177,7 +178,7 @@ func (at *attempt) roundTrip() error {
 		if err = at.sendAndReadHead(); err == nil {
 			at.conn.RecordResponse(at.sentAt, headers.ApplyKeepAlive(x.res))
 			if !at.conn.WasIdle() {
-				at.conn.CheckSpareWorker(headers.CountsDownRequests(x.res))
+				at.checkSpareWorker()
 			}
 			return nil
 		}
@@ -203,6 +204,14 @@ func (at *attempt) roundTrip() error {
 		at.closeConn()
 		at.awaitingHeaders = false
 	}
+}
+
+// checkSpareWorker tells the pool whether the first response on a connection came from Apache.
+//
+//go:noinline
+func (at *attempt) checkSpareWorker() {
+	server, _ := at.x.res.Lookup("Server")
+	at.conn.CheckSpareWorker(bytes.HasPrefix(server, []byte("Apache")))
 }
 
 // pool returns the member's connection pool. It is not inlined, to keep roundTrip's frame small:

@@ -17,7 +17,7 @@ import (
 // workerServer models a web server at ownAddr. A request for /DURATION takes that long.
 type workerServer struct {
 	workers     int  // each is bound to a connection until that closes; 0: no limit
-	apache      bool // send Apache's Keep-Alive header, and close after 100 requests
+	apache      bool // send Apache's Server header, and close after 100 requests
 	eventLoop   bool // a request blocks all other work
 	ignoresEOF  bool // keep a connection open after the client has half-closed it
 	acceptDelay time.Duration
@@ -90,7 +90,7 @@ func (s *workerServer) serve(queued *queuedConn) {
 		if last {
 			header = "Connection: close\r\n"
 		} else if s.apache {
-			header = "Keep-Alive: timeout=5, max=100\r\n"
+			header = "Server: Apache/2.4\r\n"
 		}
 		d, _ := time.ParseDuration(req.URL.Path[strings.LastIndex(req.URL.Path, "/")+1:])
 		s.work(d, func() { _, _ = io.WriteString(c, "HTTP/1.1 204 No Content\r\n"+header+"\r\n") })

@@ -19,12 +19,6 @@ func ApplyKeepAlive(res *h1.Response) time.Duration {
 	return timeout
 }
 
-// CountsDownRequests reports whether a response's Keep-Alive header has the parameter max. Few
-// servers other than Apache send it.
-func CountsDownRequests(res *h1.Response) bool {
-	return res.Has(h1.KeepAlive) && strings.Contains(UnsafeString(res.Value(h1.KeepAlive)), "max=")
-}
-
 // parseKeepAlive parses a value such as "timeout=5, max=100", ignoring malformed parameters.
 func parseKeepAlive(value string) (timeout time.Duration, last bool) {
 	for param := range strings.SplitSeq(value, ",") {

@@ -147,9 +147,9 @@ func (a *arrival) markAccepted() {
 }
 
 // CheckSpareWorker is called after the first response on a connection. The pools cannot see other
-// clients wait, such as another agent. So if the server looks like Apache or has shown signs of a
+// clients wait, such as another agent. So if the server is Apache or has shown signs of a
 // worker limit, a probe takes their place whenever the connections have grown by a quarter.
-func (c *Conn) CheckSpareWorker(likeApache bool) {
+func (c *Conn) CheckSpareWorker(isApache bool) {
 	s := c.server
 	if s == nil {
 		return
@@ -157,7 +157,7 @@ func (c *Conn) CheckSpareWorker(likeApache bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, accepted := s.set.Config.Now(), s.conns-s.unanswered.Len()+s.virtual
-	if !likeApache && s.evidenceAt.IsZero() || !s.allowsKeepAlive(now) {
+	if !isApache && s.evidenceAt.IsZero() || !s.allowsKeepAlive(now) {
 		return
 	}
 	if accepted < max(2, s.testedConns+1, s.testedConns*5/4) {
