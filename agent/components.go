@@ -28,7 +28,7 @@ func (a *Agent) newComponents(cfg *config.Config) (*component.List, error) {
 	a.certs = a.newCertificates()
 	a.transports = &transportManager{gossip: a.gossip, config: a.config.Load, log: a.log}
 	a.healthChecks = &healthChecker{
-		store: a.farmStore, dnsCache: a.dnsCache,
+		store: a.farmStore, dnsCache: a.dnsCache, wrapDial: a.trackCheckDials,
 		snapshot: a.snapshot.Load, requestSnapshot: a.requestSnapshot, waitForSnapshot: a.waitForSnapshot,
 	}
 	a.ports = &listeners.Ports{Log: a.log, Problems: &a.problems, Announce: a.opt.Announce, Inherited: a.opt.Inherited}

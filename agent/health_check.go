@@ -28,6 +28,7 @@ type healthChecker struct {
 	component.Base
 	store                            *farm.Store
 	dnsCache                         *dnscache.Cache
+	wrapDial                         dialWrapper // may be nil
 	snapshot                         func() *node.Snapshot
 	requestSnapshot, waitForSnapshot func()
 
@@ -84,7 +85,7 @@ func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, err
 			if !f.Check.On() && !replica.HasHostName(p.URL) {
 				continue
 			}
-			m := newMonitoredMember(f, p, cfg.Hide, cs.dnsCache)
+			m := newMonitoredMember(f, p, cfg.Hide, cs.dnsCache, cs.wrapDial)
 			if _, err := m.newOrigin(""); err != nil {
 				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}
@@ -100,7 +101,7 @@ func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, err
 	}}, nil
 }
 
-func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache) *monitoredMember {
+func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache, wrap dialWrapper) *monitoredMember {
 	check, reach := f.Check, f.Reach
 	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
 		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
@@ -119,6 +120,9 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 			dial := healthCheckDialer(reach, &url.URL{Host: addr}, cache)
 			cfg.URL = replica.URL(m.url, addr)
 			cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, addr) }
+		}
+		if wrap != nil {
+			cfg.Dial = wrap(cfg.Dial)
 		}
 		return sampler.NewOrigin(cfg)
 	}

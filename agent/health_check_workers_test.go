@@ -17,6 +17,7 @@ import (
 func TestHealthChecksGetAWorker(t *testing.T) {
 	for name, table := range map[string]string{
 		"origin": "[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n",
+		"static": "[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://%s' }]\ncheck_interval = '100ms'\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -122,6 +122,10 @@ func New(cfg Config, s *Site) *Handler {
 	h.pools = pool.NewSet(pool.Config{
 		Dial: cfg.Dial, Resolver: cfg.Names, LocalAddr: cfg.LocalAddr, Now: cfg.Now,
 		Streams: func(p *pool.Pool) pool.StreamTransport { return h2c.NewClient(p, h.cfg.Now) },
+		OnWorkerLimit: func(addr string, period time.Duration) {
+			h.logLimited(slog.LevelInfo, "turned keep-alive off for a server, because open connections held all of its workers",
+				"server", addr, "for", period)
+		},
 	})
 	h.SetSite(s)
 	return h

@@ -294,7 +294,7 @@ type Reach struct {
 	ProxyProtocol int
 	Conns         int           // maximum connections (h2c: requests) per member; 0: no limit
 	Queue         time.Duration // maximum wait for a free connection; 0: DefaultQueue
-	Idle          time.Duration // idle timeout; 0: DefaultIdle, or 30 s to other agents
+	Idle          time.Duration // idle timeout; 0: DefaultIdle, or 30 s to agents; < 0: no keep-alive
 }
 
 // DefaultConns was the default of [Reach.Conns].
