@@ -238,9 +238,12 @@ func TestStarvedHealthCheckEndsProbeBackoff(t *testing.T) {
 			s.check(l, 900*time.Millisecond, time.Second)
 		}
 		sendBurst(send, 4, 10*time.Millisecond)
-		if !s.check(l, time.Millisecond, time.Second) && !s.check(l, time.Millisecond, time.Second) {
-			t.Error("two checks in a row timed out")
+		for range 2 {
+			if s.check(l, time.Millisecond, time.Second) {
+				return
+			}
 		}
+		t.Error("two checks in a row timed out")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -18,9 +19,7 @@ func TestSlowOrderIsPlacedOnce(t *testing.T) {
 		"nothing":   func(*world) {},
 		"node dies": func(w *world) { w.stop(1) },
 	}
-	for name, event := range configChanges {
-		events[name] = event
-	}
+	maps.Copy(events, configChanges)
 	for name, event := range events {
 		for _, at := range []time.Duration{time.Minute, 150 * time.Second} { // in and between attempts
 			t.Run(fmt.Sprint(name, " after ", at), func(t *testing.T) {
