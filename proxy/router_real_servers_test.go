@@ -112,15 +112,17 @@ func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 	}
 }
 
-// explainerOf returns what tells where a path goes, of a front with a route for each place.
+// explainerOf returns a function that explains a path at a front with a route for each place. The
+// routes have different access rules, so the agent must not confuse them.
 func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanation {
 	chain, errs := candidacy.Builtin().Parse(nil)
 	if errs != nil {
 		t.Fatal(errs)
 	}
 	var list []proxy.Route
-	for _, p := range places {
-		list = append(list, proxy.Route{Path: p, Farm: "web", Chain: chain, WhenEmpty: "self"})
+	for i, p := range places {
+		rules := proxy.Rules{Deny: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/32", i))}}
+		list = append(list, proxy.Route{Path: p, Farm: "web", Chain: chain, WhenEmpty: "self", Rules: rules})
 	}
 	routes, err := proxy.NewRoutes(list)
 	if err != nil {
