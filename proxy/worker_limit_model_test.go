@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -27,6 +28,7 @@ type workerServer struct {
 	loop    chan struct{} // holds a value while the event loop is blocked
 
 	conns, probes, lastRequests atomic.Int64 // conns excludes the probes, which send nothing
+	open                        atomic.Int64 // connections that the client has not closed
 }
 
 // start runs the server until the test ends.
@@ -105,7 +107,8 @@ func (s *workerServer) dial(context.Context, netip.Addr, string) (net.Conn, erro
 	near, far := net.Pipe()
 	c := &queuedConn{Conn: far, data: make(chan []byte, 16), eof: make(chan struct{})}
 	s.backlog <- c
-	return &halfClosingConn{Conn: near, peer: c}, nil
+	s.open.Add(1)
+	return &halfClosingConn{Conn: near, peer: c, onClose: sync.OnceFunc(func() { s.open.Add(-1) })}, nil
 }
 
 // queuedConn is the server's end of a connection.
@@ -137,6 +140,7 @@ type halfClosingConn struct {
 	net.Conn
 	peer        *queuedConn
 	writeClosed atomic.Bool
+	onClose     func()
 }
 
 func (c *halfClosingConn) Write(b []byte) (int, error) {
@@ -152,6 +156,7 @@ func (c *halfClosingConn) CloseWrite() error {
 }
 
 func (c *halfClosingConn) Close() error {
+	c.onClose()
 	_ = c.CloseWrite()
 	return c.Conn.Close()
 }

@@ -179,21 +179,32 @@ func TestWorkerLimitUnderBursts(t *testing.T) {
 }
 
 func TestBusyConnectionsDoNotStarveNewOnes(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		send := workerSite{}.start(l, &workerServer{workers: 4})
-		var wg sync.WaitGroup
-		for i := range 5 {
-			wg.Go(func() {
-				for range 60 {
-					if took := send(0, 10*time.Millisecond); took > 250*time.Millisecond {
-						t.Errorf("a request of client %d took %v", i, took)
+	for _, workers := range []int{4, 40} {
+		inLab(t, func(t *testing.T, l *lab) {
+			s := &workerServer{workers: workers}
+			send, clients := workerSite{}.start(l, s), workers+1
+			var wg sync.WaitGroup
+			for i := range clients {
+				wg.Go(func() {
+					for range 60 {
+						if took := send(0, 10*time.Millisecond); took > 250*time.Millisecond {
+							t.Errorf("%d workers: a request of client %d took %v", workers, i, took)
+						}
 					}
-				}
-			})
-			time.Sleep(2100 * time.Microsecond)
-		}
-		wg.Wait()
-	})
+				})
+				time.Sleep(10500 * time.Microsecond / time.Duration(clients))
+			}
+			// The agent's file descriptors suffice for one connection per client, and a few more.
+			var maxOpen int64
+			for range 600 {
+				time.Sleep(time.Millisecond)
+				maxOpen = max(maxOpen, s.open.Load())
+			}
+			if wg.Wait(); maxOpen > int64(clients+12) {
+				t.Errorf("%d clients caused %d open connections", clients, maxOpen)
+			}
+		})
+	}
 }
 
 // The first front has no waiting request that could tell it about the limit.

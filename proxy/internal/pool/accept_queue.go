@@ -223,14 +223,17 @@ func (s *server) oldestUnanswered() *arrival {
 // recordKeepAlive records that c has finished a request and stays open. It reports whether a probe
 // has taken c, which the caller must then leave alone.
 func (s *server) recordKeepAlive(c *Conn, now time.Time) (taken bool) {
+	mustClose := false
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.markBlocked(now)
-	if s.probe != nil {
-		return s.probe.recordKeepAlive(c, now)
+	if s.markBlocked(now); s.probe != nil {
+		taken, mustClose = s.probe.recordKeepAlive(c, now)
 	}
 	s.scheduleCheck(minProbeDelay)
-	return false
+	s.mu.Unlock()
+	if mustClose {
+		c.Drop()
+	}
+	return taken
 }
 
 // markBlocked records that a connection has been kept alive since t. s.mu must be held.

@@ -27,6 +27,8 @@ const (
 	// responseLag is how much later than a probe's end a simultaneous response may be noticed.
 	responseLag  = 5 * time.Millisecond
 	probeTimeout = 30 * time.Second
+	// maxParked limits the file descriptors that a probe withholds. Further connections are closed.
+	maxParked = 8
 
 	// requiredEvidence is the sum of workerProbe.evidence that turns keep-alive off.
 	requiredEvidence = 3
@@ -53,6 +55,7 @@ type workerProbe struct {
 	skipped      bool    // the server has answered a later connection
 	overtaken    bool    // the server has answered a later request on an earlier connection
 	parked       []*Conn // withheld from reuse since then, because they might never become idle
+	overflowed   bool    // it has closed connections beyond maxParked, which is no evidence
 }
 
 // startProbe registers a probe, which the caller must run and finish. s.mu must be held.
@@ -79,13 +82,17 @@ func (s *server) recordResponse(sent time.Time) {
 }
 
 // recordKeepAlive is server.recordKeepAlive during a probe. server.mu must be held.
-func (p *workerProbe) recordKeepAlive(c *Conn, now time.Time) (taken bool) {
+func (p *workerProbe) recordKeepAlive(c *Conn, now time.Time) (taken, mustClose bool) {
 	p.lastResponse = latest(p.lastResponse, now)
-	if p.overtaken && !p.skipped {
-		p.parked = append(p.parked, c)
-		return true
+	switch {
+	case !p.overtaken || p.skipped:
+		return false, false
+	case len(p.parked) == maxParked:
+		p.overflowed = true
+		return true, true
 	}
-	return false
+	p.parked = append(p.parked, c)
+	return true, false
 }
 
 // run frees workers until the server accepts the probe, and returns the evidence for a limit.
@@ -196,7 +203,7 @@ func (s *server) finishProbe(p *workerProbe, evidence int) {
 	}
 	if evidence > 0 {
 		s.evidence, s.evidenceAt = s.evidence+evidence, now
-	} else if !p.routine {
+	} else if !p.routine && !p.overflowed {
 		s.backoff = min(probeBackoff*max(s.backoff, minProbeDelay), maxProbeInterval)
 		s.backoffAt = now
 	}
