@@ -36,6 +36,9 @@ func newConn(p *Pool, s *Settings, nc net.Conn, w *ConnRequest) *Conn {
 	c.Init(nc)
 	c.WriteObserver = c
 	c.MinReadBuffer = socket.DefaultBufferSize
+	if c.RoundTripDetectsStale() { // only then does the connection wait without a buffer
+		c.MinReadBuffer = 16 << 10 // most pages take one read
+	}
 	return c
 }
 

@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"bytes"
 	"io"
 	"testing"
 	"time"
@@ -24,5 +25,45 @@ func TestHeldWriteSurvivesCloseWithUnreadInput(t *testing.T) {
 	_ = peer.SetReadDeadline(time.Now().Add(time.Minute))
 	if got, err := io.ReadAll(peer); string(got) != response {
 		t.Errorf("read %q, %v; want %q", got, err, response)
+	}
+}
+
+func TestTopUpAddsInputWithoutWaiting(t *testing.T) {
+	s, peer := pair(t)
+	s.Unread([]byte("head, "))
+	s.Take(len("head"))
+	if s.TopUp(16 << 10); string(s.Data()) != ", " {
+		t.Fatalf("without input, Data = %q", s.Data())
+	}
+	_, _ = io.WriteString(peer, "body")
+	arrives(t, s)
+	if s.TopUp(64 << 10); string(s.Data()) != ", body" {
+		t.Errorf("Data = %q, want the rest of the head and the body", s.Data())
+	}
+}
+
+func TestReadIntoKeepsNoReference(t *testing.T) {
+	s, peer := pair(t)
+	_, _ = io.WriteString(peer, "abcdef")
+	_ = peer.Close()
+	p := make([]byte, 4)
+	for _, want := range []string{"abcd", "ef", ""} {
+		n, err := s.ReadInto(p)
+		if string(p[:n]) != want || (err == io.EOF) != (want == "") || s.Buffered() {
+			t.Fatalf("ReadInto = %q, %v, and Buffered is %t; want %q", p[:n], err, s.Buffered(), want)
+		}
+	}
+}
+
+// The pieces are larger than the socket's buffers, so the first system call sends only a part.
+func TestWriteSendsPiecesInOrder(t *testing.T) {
+	s, peer := pair(t)
+	pieces := [][]byte{nil, bytes.Repeat([]byte("0123456"), 1<<20), []byte("end")}
+	received := make(chan []byte)
+	go func() { b, _ := io.ReadAll(peer); received <- b }()
+	err := s.Write(time.Minute, pieces...)
+	_ = s.Close()
+	if got := <-received; err != nil || !bytes.Equal(got, bytes.Join(pieces, nil)) {
+		t.Errorf("received %d bytes, %v", len(got), err)
 	}
 }
