@@ -60,16 +60,19 @@ const (
 	byteHighBits = 0x8080808080808080
 )
 
+// controlBits returns zero if none of the eight bytes in w is a control character. Otherwise its
+// lowest set bit is in the first such byte.
+func controlBits(w uint64) uint64 {
+	del := w ^ 0x7f*byteLowBits
+	return ((w - 0x20*byteLowBits) | (del - byteLowBits)) &^ w & byteHighBits
+}
+
 // ValidValue reports whether b is a valid header value (RFC 9110, section 5.5), ignoring
 // surrounding whitespace. Most values are long and valid, so it tests eight bytes at a time and
 // checks single bytes only where there may be a control character.
 func ValidValue(b []byte) bool {
 	for len(b) >= 8 {
-		w := binary.LittleEndian.Uint64(b)
-		control := (w - 0x20*byteLowBits) &^ w // high bit set if any byte is below 0x20
-		del := w ^ 0x7f*byteLowBits
-		del = (del - byteLowBits) &^ del // high bit set if any byte is 0x7f
-		if (control|del)&byteHighBits != 0 && classPrefixLen(b[:8], isValueChar) < 8 {
+		if controlBits(binary.LittleEndian.Uint64(b)) != 0 && classPrefixLen(b[:8], isValueChar) < 8 {
 			return false
 		}
 		b = b[8:]

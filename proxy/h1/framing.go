@@ -97,7 +97,7 @@ func parseDecimal(b []byte) (n int64, ok bool) {
 			return 0, false
 		}
 		d := int64(c - '0')
-		if n > (math.MaxInt64-d)/10 {
+		if n >= math.MaxInt64/10 && n > (math.MaxInt64-d)/10 {
 			return 0, false
 		}
 		n = n*10 + d
@@ -173,6 +173,10 @@ func (h *Head) readConnection(lim *Limits) parseResult {
 }
 
 func (h *Head) readConnectionOption(option []byte) parseResult {
+	if string(option) == "keep-alive" && !h.Has(KeepAlive) { // by far the most common case
+		h.KeepAlive = true
+		return parseOK
+	}
 	if !ValidToken(option) {
 		return h.parser.tolerate(badConnectionHeader)
 	}

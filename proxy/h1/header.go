@@ -56,7 +56,7 @@ func (s *Section) Value(id ID) []byte {
 // Lookup returns the value of the first header with the name, ignoring case.
 func (s *Section) Lookup(name string) (value []byte, ok bool) {
 	for i := range s.Fields {
-		if f := &s.Fields[i]; len(f.Name) == len(name) && equalFold(f.Name, name) {
+		if f := &s.Fields[i]; len(f.Name) == len(name) && (string(f.Name) == name || equalFold(f.Name, name)) {
 			return f.Value, true
 		}
 	}
@@ -94,6 +94,9 @@ func (p *lineParser) nextLine(buf []byte, from, limit int, tooLong parseResult) 
 func (s *Section) readHeaders(buf []byte, lim *Limits) parseResult {
 	maxBytes, maxHeaders := lim.maxHeaderBytes(), lim.maxHeaders()
 	for {
+		if p := &s.parser; p.scannedTo == p.lineStart { // otherwise a long line would be scanned repeatedly
+			s.readPlainHeaders(buf[:p.messageStart+min(len(buf)-p.messageStart, maxBytes)], maxHeaders)
+		}
 		line, v := s.parser.nextLine(buf, s.parser.messageStart, maxBytes, headersTooLarge)
 		switch {
 		case v != parseOK:

@@ -1,5 +1,7 @@
 package h1
 
+import "bytes"
+
 // ID identifies a header that the proxy inspects. The zero value stands for any other header.
 type ID uint8
 
@@ -184,17 +186,17 @@ func lookupID(name []byte) ID {
 		return Unknown
 	}
 	for id := idsByHash.first[hashName(len(name), name[0], name[len(name)-1])]; id != Unknown; id = idsByHash.next[id] {
-		if equalKnownName(name, knownHeaders[id].name) {
+		if known := knownHeaders[id].name; string(name) == known || equalKnownName(name, known) {
 			return id
 		}
 	}
 	switch name[0] | 0x20 {
 	case 'b':
-		if hasNamePrefix(name, "backhand-") {
+		if bytes.HasPrefix(name, []byte("Backhand-")) || hasNamePrefix(name, "backhand-") {
 			return BackhandOther
 		}
 	case 'x':
-		if hasNamePrefix(name, "x-forwarded-") {
+		if bytes.HasPrefix(name, []byte("X-Forwarded-")) || hasNamePrefix(name, "x-forwarded-") {
 			return XForwardedOther
 		}
 	}
