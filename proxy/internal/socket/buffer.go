@@ -19,7 +19,7 @@ var bufferPools = [len(bufferSizes)]sync.Pool{}
 
 // NewBuffer returns an empty buffer of at least n bytes.
 func NewBuffer(n int) *Buffer {
-	for i, size := range bufferSizes {
+	for i, size := range &bufferSizes {
 		if n > size {
 			continue
 		}
@@ -37,7 +37,7 @@ func (b *Buffer) Release() {
 	if b == nil {
 		return
 	}
-	for i, size := range bufferSizes {
+	for i, size := range &bufferSizes {
 		if len(b.b) == size {
 			bufferPools[i].Put(b)
 			return

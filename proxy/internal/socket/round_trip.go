@@ -58,7 +58,7 @@ func (s *Stream) RoundTrip(b *Buffer, quiet bool, idle time.Duration) error {
 // then, so the response cannot be missed, and the usual first read that fails with EAGAIN is saved.
 func (s *Stream) enqueueRequest(fd uintptr) {
 	s.request.stage = stageQueued
-	batcher.add(batchEntry{s, s.request.generation}, fd)
+	batchers[fd%uintptr(len(batchers))].add(batchEntry{s, s.request.generation}, fd)
 }
 
 // leaveBatch takes the request back from its batch, whether or not it was sent.

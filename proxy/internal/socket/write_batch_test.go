@@ -16,9 +16,11 @@ import (
 func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	b := &writeBatch{n: 1}
 	b.entries[0], b.pollFDs[0].Fd = batchEntry{new(Stream), 1}, -1
-	batcher.mu.Lock()
-	defer batcher.mu.Unlock()
-	batcher.current = b
+	all := batchers
+	t.Cleanup(func() { batchers = all })
+	batchers = []writeBatcher{{current: b}}
+	batcher := &batchers[0]
+	unbatched.Store(0)
 	return func(n int) *writeBatch {
 		batcher.mu.Lock()
 		defer batcher.mu.Unlock()
@@ -146,4 +148,25 @@ func TestMoreRequestsThanBatchSize(t *testing.T) {
 		})
 	}
 	askers.Wait()
+}
+
+// A request that finds no company turns batching off, but only for a bounded number of requests.
+func TestLightLoadSuspendsBatching(t *testing.T) {
+	near, far := pair(t)
+	go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }()
+	unbatched.Store(0)
+	for i := range 2 * (unbatchedRequests + 1) {
+		if got, err := ask(near, "request"); got != "request" {
+			t.Fatalf("the response is %q, %v", got, err)
+		}
+		if got, want := int(unbatched.Load()), unbatchedRequests-i%(unbatchedRequests+1); got != want {
+			t.Fatalf("after %d requests, %d more are sent at once, want %d", i+1, got, want)
+		}
+	}
+	unbatched.Store(1)
+	_ = far.Close()
+	arrives(t, near)
+	if _, err := ask(near, "request"); !errors.Is(err, ErrStaleConn) {
+		t.Errorf("a request on a closed connection returned %v, want ErrStaleConn", err)
+	}
 }
