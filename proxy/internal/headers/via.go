@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"bytes"
 	"iter"
 	"slices"
 	"strings"
@@ -71,7 +72,7 @@ func HasPass(s *h1.Section, name string, p Pass) bool {
 // HasLoop reports whether the request must not pass the named node again, whatever its farm: it has
 // made MaxPasses, or it has been there and CDN-Loop does not say on which pass.
 func HasLoop(s *h1.Section, name string) bool {
-	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) {
+	if !s.Has(h1.CDNLoop) && !s.Has(h1.Via) && !s.Has(h1.Forwarded) || !MayHavePassed(s, name) {
 		return false
 	}
 	n := 0
@@ -84,6 +85,31 @@ func HasLoop(s *h1.Section, name string) bool {
 		return !f.Named && (f.ID == h1.Via && viaContains(UnsafeString(f.Value), name) ||
 			f.ID == h1.Forwarded && forwardedByContains(UnsafeString(f.Value), name))
 	})
+}
+
+// MayHavePassed reports whether the name may occur in a loop detection header. It spares parsing
+// the entries of other agents, which every hop has.
+func MayHavePassed(s *h1.Section, name string) bool {
+	_, id, _ := strings.Cut(name, "-")
+	if id == "" {
+		return true
+	}
+	for i := range s.Fields {
+		f := &s.Fields[i]
+		if f.ID != h1.CDNLoop && f.ID != h1.Via && f.ID != h1.Forwarded {
+			continue
+		}
+		for rest := f.Value; ; {
+			dash := bytes.IndexByte(rest, '-')
+			if rest = rest[dash+1:]; dash < 0 || len(rest) < len(id) {
+				break
+			}
+			if EqualFold(rest[:len(id)], id) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // passes yields the pass of each CDN-Loop entry with the name, or "" for an entry without one. The
@@ -173,11 +199,11 @@ func receivedBy(element string) string {
 // isPseudonym reports whether name belongs to an agent of any cluster.
 func isPseudonym(name string) bool {
 	const prefix = "backhand-"
-	if len(name) != len(prefix)+8 || !strings.EqualFold(name[:len(prefix)], prefix) {
+	if len(name) != len(prefix)+8 || name[:len(prefix)] != prefix && !strings.EqualFold(name[:len(prefix)], prefix) {
 		return false
 	}
 	for i := len(prefix); i < len(name); i++ {
-		if strings.IndexByte("0123456789abcdefABCDEF", name[i]) < 0 {
+		if c := name[i]; c-'0' > 9 && (c|0x20)-'a' > 5 {
 			return false
 		}
 	}
@@ -186,6 +212,9 @@ func isPseudonym(name string) bool {
 
 // AppendViaWithoutAgents appends a Via header without the agents' entries, unless none is left.
 func AppendViaWithoutAgents(b []byte, f *h1.Field) []byte {
+	if v := UnsafeString(f.Value); strings.HasPrefix(v, "1.1 ") && isPseudonym(v[len("1.1 "):]) {
+		return b // the usual value after a hop
+	}
 	from, left := len(b), 0
 	b = append(append(b, f.Name...), ": "...)
 	for e := range viaElements(UnsafeString(f.Value)) {

@@ -115,9 +115,9 @@ func ParseInfo(line string) (Info, error) {
 	case h.Client != headers.NormalizeAddr(h.Client):
 		return Info{}, fmt.Errorf("client %v has a zone or is an IPv4-mapped IPv6 address", h.Client)
 	}
-	var canonical [256 + 64]byte
-	if string(h.Append(canonical[:0])) != line {
-		return Info{}, ErrMalformed // not canonical, such as upper-case hex digits
+	var canonical [64]byte // an IPv4 address has only one spelling
+	if strings.ToLower(sender) != sender || addr.Is6() && string(addr.AppendTo(canonical[:0])) != client {
+		return Info{}, ErrMalformed
 	}
 	return h, nil
 }

@@ -1,10 +1,10 @@
 package hop
 
 import (
-	"strconv"
 	"strings"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/headers"
 )
 
 // An agent reports its load ("n=7 c=4 mu=18.3") with every response over a hop. The front may send
@@ -32,7 +32,7 @@ func AppendNumber(b []byte, v float64) []byte {
 	if !(v >= 1/maxNumber) { // also true for NaN
 		return append(b, '0')
 	}
-	return strconv.AppendFloat(b, min(v, maxNumber), 'f', -1, 32)
+	return headers.AppendDecimal(b, min(v, maxNumber))
 }
 
 // ParseLoad parses what AppendLoad writes. It rejects zero slots, because callers divide by them.
@@ -58,19 +58,6 @@ func ParseNumber(s, name string) (float64, bool) {
 	if !ok || len(s) > maxDigits {
 		return 0, false
 	}
-	whole, fraction, point := strings.Cut(s, ".")
-	if !isDigits(whole) || point && !isDigits(fraction) {
-		return 0, false
-	}
-	v, err := strconv.ParseFloat(s, 64)
-	return v, err == nil && v <= maxNumber
-}
-
-func isDigits(s string) bool {
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return false
-		}
-	}
-	return s != ""
+	v, ok := headers.ParseDecimal(s)
+	return v, ok && v <= maxNumber
 }
