@@ -19,6 +19,7 @@ type Metered struct {
 	endedAtStart uint64      // Meter.ended at its start
 	counted      *classState // counts it as in flight; nil for a stream
 	waiter       *waiter     // nil if it was not queued
+	sample       fitSample   // set by End
 	waiting      bool
 	waitedLong   bool // its response time is therefore meaningless
 	waitingSince time.Duration
@@ -88,6 +89,7 @@ func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer 
 		return
 	}
 	r.meter.endRequest(r, now, result, took, forPeer)
+	r.meter.learnCapacity(&r.sample, float64(r.concurrency))
 	*r = Metered{}
 }
 
