@@ -22,7 +22,8 @@ const MaxSize = 256 << 10
 // Option changes how a configuration is validated.
 type Option func(*parser)
 
-// ForRun validates for an agent that serves requests, which requires a [[listen]].
+// ForRun validates for an agent that serves requests, which requires a [[listen]]. If the file sets
+// node.announce_only, it is validated as with [ForAnnounce] instead.
 func ForRun() Option { return func(p *parser) { p.forRun = true } }
 
 // ForAnnounce validates for an agent that only announces its load. node.address is then the web
@@ -202,6 +203,10 @@ func (p *parser) checkRequiredForMode(top *section) {
 	if p.forRun && (!top.Has("listen") || top.IsEmptyList("listen")) && p.athenaTable == nil {
 		p.Wrong(1, "there is no [[listen]], so the agent cannot accept requests: "+
 			`add [[listen]] address = ":80"; only 'backhand announce' runs without one`)
+	}
+	if p.cfg.Node.AnnounceOnly && (top.Has("listen") || len(p.routeTables) > 0) {
+		p.Odd(p.nodeTable.LineOf("announce_only"), "[[listen]] and [[route]] have no effect with "+
+			"node.announce_only, so no access rules apply on this host: remove them")
 	}
 	if p.announceOnly && len(p.serveTables) == 0 {
 		p.Wrong(1, "there is no [[serve]], so there is nothing to announce: "+

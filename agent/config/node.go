@@ -35,6 +35,9 @@ type Node struct {
 	Identity Identity
 	// Obey lists the commands accepted from other nodes: "drain", "undrain". Default: none.
 	Obey []string
+	// AnnounceOnly makes 'backhand run' behave like 'backhand announce': the agent proxies nothing,
+	// and Address is the web server's own address. Default: false.
+	AnnounceOnly bool
 }
 
 const defaultStateDir = "/var/lib/backhand"
@@ -47,6 +50,9 @@ const maxStateDirLen = 107 - len("/control.sock")
 
 func (p *parser) readNode(s *section) {
 	n := &p.cfg.Node
+	if n.AnnounceOnly = s.Bool("announce_only"); n.AnnounceOnly {
+		p.forRun, p.announceOnly = false, true
+	}
 	if text, ok := s.String("address", `"10.58.4.1:80"`); ok {
 		p.readNodeAddress(text)
 	}
@@ -85,7 +91,7 @@ func (p *parser) readObey(s *section) {
 	case p.cfg.Node.Obey == nil:
 	case p.announceOnly:
 		p.Odd(s.LineOf("obey"),
-			"node.obey has no effect with 'backhand announce', which receives no commands: remove it")
+			"node.obey has no effect on an announcing agent, which receives no commands: remove it")
 	case !p.gossipTable.Has("keys"):
 		p.Odd(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
 			"set gossip.keys on all hosts")

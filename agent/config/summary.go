@@ -20,9 +20,13 @@ func (c *Config) summary() string {
 	for i, v := range c.Serve {
 		s += []string{" serves ", ", "}[min(i, 1)] + v.Farm
 	}
-	s += fmt.Sprintf("; %d route", len(c.Route))
-	if len(c.Route) != 1 {
-		s += "s"
+	switch {
+	case c.Node.AnnounceOnly:
+		s += "; only announces"
+	case len(c.Route) == 1:
+		s += "; 1 route"
+	default:
+		s += fmt.Sprintf("; %d routes", len(c.Route))
 	}
 	if c.Gossip.Alone() {
 		return s + "; standalone, without gossip" + c.listenerSummary() + c.integrationSummary()
@@ -43,7 +47,7 @@ func (c *Config) summary() string {
 }
 
 func (c *Config) listenerSummary() string {
-	if len(c.Listen) == 0 {
+	if len(c.Listen) == 0 || c.Node.AnnounceOnly {
 		return ""
 	}
 	all := make([]string, len(c.Listen))

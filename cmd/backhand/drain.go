@@ -126,10 +126,6 @@ func currentUserName() string {
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
 // period in which some load balancers may not have known about the drain.
 func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
-	if s.Direct {
-		return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces "+
-			"and sees no requests", s.Name)
-	}
 	began, beats, limit := time.Now(), 0, c.Duration("timeout")
 	var lastReport time.Time
 	for {
@@ -139,11 +135,18 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		if s, err = a.Command(c.Context, agent.Command{Node: s.ID}); err != nil {
 			return err
 		}
+		if s.Direct && !s.Connections && s.State == node.Draining.String() {
+			return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces, "+
+				"and cannot count the web server's connections", s.Name)
+		}
 		if s.Beat != before {
 			beats++
 		}
 		busy := fmt.Sprintf("%s has requests: %d in flight, %.3g new per second",
 			s.Name, s.Requests, s.Arrivals)
+		if s.Connections {
+			busy = fmt.Sprintf("%s has open connections: %d", s.Name, s.Requests)
+		}
 		switch settled := beats >= 2; {
 		case s.State == "silent" || settled && s.State == node.Up.String():
 			return fmt.Errorf("stopped waiting because %s is now %s; see 'backhand status'",

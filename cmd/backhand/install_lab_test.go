@@ -43,10 +43,11 @@ func TestSetup(t *testing.T) {
 	lab.Lock(t)
 	program := "BRING=" + agenttest.BuildAgent(t)
 	sideBySide(t, map[string]func(*testing.T){
-		"certbot": followCertbotGuide,
-		"files":   func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
-		"nginx":   func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
-		"Apache":  func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
+		"announce": func(t *testing.T) { onScratchHost(t, "announce.sh", program) },
+		"certbot":  followCertbotGuide,
+		"files":    func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
+		"nginx":    func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
+		"Apache":   func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
 	})
 }
 

@@ -33,8 +33,10 @@ func setupCommand() *cli.Command {
 		Name: "setup", Usage: "inspect this host and write its first configuration file",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
-			"asks for the host's role, unless you give --balancer or --origin. It never " +
-			"overwrites an existing configuration or key file.\n\n" +
+			"asks for the host's role, unless you give --balancer, --origin or --announce. It " +
+			"never overwrites an existing configuration or key file.\n\n" +
+			"With --announce, the web server keeps its port and its configuration. The agent only " +
+			"reports the host's load, and load balancers connect to the web server directly.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
 			"of --origin. HTTPS sites with certificates from certbot move too. It applies the " +
 			"changes only with --move or after you type \"yes\". It first adds the new ports, " +
@@ -46,6 +48,10 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{
 				Name:  "origin",
 				Usage: "make this host a member, with its web server at `URL`, such as " + defaultOriginURL,
+			},
+			&cli.BoolFlag{
+				Name:  "announce",
+				Usage: "make this host a member whose web server keeps its port; the agent does not proxy",
 			},
 			&cli.BoolFlag{
 				Name: "no-clients",
@@ -69,7 +75,7 @@ func setupCommand() *cli.Command {
 				Usage:       "the `ADDRESS` at which other hosts reach this one, or its network",
 				DefaultText: "detected",
 			},
-			&cli.IntFlag{Name: "port", Value: 80, Usage: "the agent's `PORT`"},
+			&cli.IntFlag{Name: "port", Value: 80, Usage: "the agent's `PORT` or, with --announce, the web server's"},
 			&cli.StringSliceFlag{
 				Name: "peer",
 				Usage: "the `ADDRESS` of a cluster host, for networks without multicast; repeat " +
@@ -207,6 +213,9 @@ func (s *setupWizard) validateConfig() error {
 // planMove works out how to free the agent's port, and adds the web server's HTTPS sites to the
 // configuration. Without a plan for them, any configuration would take those sites down.
 func (s *setupWizard) planMove() error {
+	if s.config.Announce {
+		return nil
+	}
 	if s.portOwner == "" {
 		if err := setup.CheckPort80Unneeded(); err != nil && s.config.Address.Port() == 80 {
 			return httpsRefusal(err)
@@ -276,7 +285,7 @@ func (s *setupWizard) chooseMove() (err error) {
 			"above: add --move to apply them")
 	case s.startServices:
 		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
-			"choose another with --port", s.portOwner)
+			"choose another with --port, or let it keep the port with --announce", s.portOwner)
 	}
 	return nil
 }
@@ -364,6 +373,9 @@ func (s *setupWizard) startAndVerify() error {
 		}
 		fmt.Fprintf(s.w, "\nNext, on this host%s:\n  %s\n", when, how)
 	}
+	if s.config.Announce {
+		fmt.Fprint(s.w, announceAdvice)
+	}
 	s.printOtherHostCommands()
 	return nil
 }
@@ -377,7 +389,7 @@ func (s *setupWizard) printOtherHostCommands() {
 		return text
 	}
 	line, keys := "  ssh root@HOST backhand setup"+flag("peer", s.c.StringSlice("peer")...), "--no-keys"
-	for _, name := range []string{"cluster", "farm", "port"} {
+	for _, name := range []string{"cluster", "farm"} {
 		if s.c.IsSet(name) {
 			line += flag(name, s.c.String(name))
 		}
@@ -385,16 +397,31 @@ func (s *setupWizard) printOtherHostCommands() {
 	if len(s.config.Peers) == 0 {
 		line += flag("address", s.address.Masked().String())
 	}
+	// The port is either the agent's or the web server's, so it applies only to hosts of this kind.
+	announceLine := line + " --announce"
+	if port := s.config.Address.Port(); port != 80 && s.config.Announce {
+		announceLine += flag("port", fmt.Sprint(port))
+	} else if port != 80 {
+		line += flag("port", fmt.Sprint(port))
+	}
 	if s.config.KeyFile != "" {
 		keys = "--keys - < " + shellQuote(s.config.KeyFile)
 	}
 	origin, shared := flag("origin", cmp.Or(s.config.Origin, defaultOriginURL)), flag("shared", s.config.Shared...)
-	if s.config.HTTPSOrigin != "" {
+	switch {
+	case s.config.Announce:
+		fmt.Fprintf(s.w, "\nFor each other web server:\n%s --start %s\n", announceLine, keys)
+		fmt.Fprintf(s.w, "For each load balancer:\n%s --balancer --start %s\n", line, keys)
+		fmt.Fprintln(s.w, "Then run 'backhand status', or open /backhand/ on a load balancer.")
+		return
+	case s.config.HTTPSOrigin != "":
 		fmt.Fprintf(s.w, "\nFor each other web server, which must have the same sites and its own "+
 			"certificates:\n%s%s --balancer%s --move %s\n", line, origin, shared, keys)
-	} else {
+	default:
 		fmt.Fprintf(s.w, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
 			"otherwise --no-clients):\n%s%s --start %s\n", line, origin, keys)
+		fmt.Fprintf(s.w, "Or, to let the web server keep port 80 (see concepts.md in the manual):\n"+
+			"%s --start %s\n", announceLine, keys)
 		fmt.Fprintf(s.w, "For each other load balancer:\n%s --balancer%s --start %s\n", line, shared, keys)
 	}
 	fmt.Fprintf(s.w, "Then run 'backhand status', or open the status page at "+
@@ -426,11 +453,12 @@ func (s *setupWizard) checkPreconditions() error {
 	case s.startServices && s.configPath != defaultConfigPath:
 		return usagef("setup: the service reads %s: omit --config, or omit --start and --move",
 			defaultConfigPath)
-	case c.Bool("balancer") || c.IsSet("origin"):
+	case c.Bool("balancer") || c.IsSet("origin") || c.Bool("announce"):
 		return nil
 	}
 	if _, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS); err != nil {
-		return usagef("setup: use --balancer, --origin %s or both, or run setup in a terminal", defaultOriginURL)
+		return usagef("setup: use --balancer, --origin %s or both, or --announce, or run setup in "+
+			"a terminal", defaultOriginURL)
 	}
 	s.input = bufio.NewScanner(c.App.Reader)
 	return nil
@@ -530,13 +558,15 @@ func (s *setupWizard) chooseRole() error {
 	c, w := s.c, &s.config
 	w.Cluster, w.Farm = c.String("cluster"), c.String("farm")
 	w.Balancer, w.Origin, w.Shared = c.Bool("balancer"), c.String("origin"), c.StringSlice("shared")
-	w.NoClients = c.Bool("no-clients")
+	w.NoClients, w.Announce = c.Bool("no-clients"), c.Bool("announce")
 	if s.input != nil {
 		if err := s.promptForRole(); err != nil {
 			return err
 		}
 	}
 	switch {
+	case w.Announce:
+		return s.configureAnnouncing()
 	case !w.Balancer && w.Origin == "":
 		return usagef("setup: a host that is neither a web server nor a load balancer needs no agent")
 	case w.NoClients && w.Balancer:
@@ -559,10 +589,16 @@ func (s *setupWizard) promptForRole() error {
 	serves, err := s.confirm("Does a web server on this host serve the site?",
 		map[bool]string{true: "yes", false: "no"}[s.hasWebServer])
 	if serves {
+		// The offer adds no question, so that scripted answers keep their order.
+		fmt.Fprint(s.w, announceOffer)
 		w.Origin, err = s.prompt("At which URL does it listen, or will it listen after moving?", defaultOriginURL)
 	}
 	if err != nil {
 		return err
+	}
+	if strings.EqualFold(strings.Trim(w.Origin, `"`), "announce") {
+		w.Origin, w.Announce = "", true
+		return s.promptForWebServerPort()
 	}
 	w.Balancer, err = s.confirm("Is this host a load balancer?", "yes")
 	// A web server that is using the port still has direct clients.

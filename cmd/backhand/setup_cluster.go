@@ -112,6 +112,9 @@ func (s *setupWizard) compareWithPeer(peer netip.AddrPort, view *status.View) er
 	farm, httpsFarm := s.config.Farm, s.config.HTTPSFarm()
 	peerHasHTTPS := routes(httpsFarm) || serves(httpsFarm)
 	switch hasHTTPS := s.config.HTTPSOrigin != ""; {
+	case s.config.Announce && peerHasHTTPS:
+		return errors.New("it has a farm for HTTPS, and an announcing agent can announce only one " +
+			"port: use --origin and --move instead")
 	case !hasHTTPS && peerHasHTTPS:
 		return errors.New("it serves HTTPS, and this host has no certificates: set up the same " +
 			"sites with certbot here first")

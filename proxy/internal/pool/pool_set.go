@@ -30,7 +30,7 @@ type Destination struct {
 	Via  string // host:port to dial instead of Addr, which still names the server; may be ""
 	TLS  bool
 	H2C  bool   // cleartext HTTP/2
-	Kind uint8  // ToAgent, ToOrigin or ToPhysical
+	Kind uint8  // ToAgent, ToOrigin, ToPhysical or ToAnnounced
 	Farm string // the farm whose options apply; "" for agents
 }
 
@@ -45,6 +45,7 @@ const (
 	ToAgent uint8 = iota + 1
 	ToOrigin
 	ToPhysical
+	ToAnnounced // a web server whose agent only announces
 )
 
 // Options holds a farm's connection options. It must mirror proxy.Reach, for pointer conversion.
@@ -124,7 +125,7 @@ func (ps *Set) PoolFor(d Destination, r *Options, connect time.Duration) *Pool {
 		p.recentlyUsed.Store(true)
 	}
 	var from netip.Addr
-	if d.Kind == ToAgent {
+	if d.Kind == ToAgent || d.Kind == ToAnnounced {
 		from = ps.Config.LocalAddr()
 	}
 	if s := p.settings.Load(); s.options != r || s.ConnectTimeout != connect || s.localAddr != from {
@@ -245,7 +246,7 @@ func (ps *Set) Stats() []Stats {
 type Settings struct {
 	options        *Options // the options from which the settings derive
 	ConnectTimeout time.Duration
-	localAddr      netip.Addr // source address; set only for pools to agents
+	localAddr      netip.Addr // source address; set only for pools to nodes
 
 	maxConns                  int
 	QueueTimeout, IdleTimeout time.Duration

@@ -24,6 +24,7 @@ type HostConfig struct {
 	Balancer      bool
 	NoClients     bool // only other agents may send requests
 	Shared        []string
+	Announce      bool // the web server keeps Address, and the agent opens no TCP port
 
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
@@ -42,9 +43,15 @@ var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml
 cluster = {{toml .Cluster}}
 
 [node]
+{{if .Announce -}}
+# The agent only reports this host's load and health. It does not proxy.
+announce_only = true
+# The address at which load balancers reach the web server.
+{{else -}}
 # The address at which other agents reach this one.
+{{end -}}
 address = {{with .Trial}}{{toml .HTTP}}{{else}}{{toml .Address}}{{end}}
-{{if .KeyFile -}}
+{{if and .KeyFile (not .Announce) -}}
 # The commands that this host accepts from other hosts with the cluster's keys.
 obey = ["drain", "undrain"]
 {{end}}
@@ -63,7 +70,7 @@ accept = {{toml .Accept}}
 {{with .KeyFile -}}
 # The keys that authenticate beats. Use the same keys on all hosts.
 keys = {{toml .}}
-{{end}}
+{{end}}{{if not .Announce}}
 [[listen]]
 address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
 {{if .NoClients -}}
@@ -72,7 +79,7 @@ clients = false
 {{else if not .Balancer -}}
 # Clients that connect here bypass the access rules of the load balancers. To reject them:
 # clients = false
-{{end -}}
+{{end}}{{end -}}
 {{with .Certificates}}
 [[listen]]
 address = {{with $.Trial}}{{toml .HTTPS}}{{else}}":443"{{end}}
@@ -110,11 +117,11 @@ chain = ["auto"]
 # Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready.
 [addresses]
 shared = {{toml .Shared}}
-{{end}}
+{{end}}{{if not .Announce}}
 [status]
 # The addresses that may view the status page at /backhand/.
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
-`))
+{{end}}`))
 
 // tomlValue encodes a string or a list of strings. For these types, JSON is valid TOML.
 func tomlValue(v any) (string, error) {

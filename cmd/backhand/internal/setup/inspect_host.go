@@ -68,12 +68,19 @@ func PortOwner(at netip.AddrPort) string {
 		name, _, _ := strings.Cut(all[0], " (pid")
 		return name
 	}
-	c, err := net.DialTimeout("tcp", at.String(), time.Second)
-	if err != nil {
+	if !AcceptsConnections(at) {
 		return ""
 	}
-	c.Close()
 	return "another user's process"
+}
+
+// AcceptsConnections reports whether a TCP connection to a local address succeeds.
+func AcceptsConnections(at netip.AddrPort) bool {
+	c, err := net.DialTimeout("tcp", at.String(), time.Second)
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
 }
 
 // HTTPStatus sends a GET request to url and returns the status code.

@@ -1,0 +1,36 @@
+package proxy
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// An announced member is a web server, so it may close a connection that an agent would keep.
+func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		const address, requests = "10.0.0.3:80", 10
+		l.addNode("front", frontAddr)
+		l.addNode("direct", address, "web").Direct = true
+		var served atomic.Int64
+		l.rawMember(address, func(_ int, c net.Conn, r *bufio.Reader) {
+			if _, err := http.ReadRequest(r); err == nil {
+				served.Add(1)
+				_, _ = io.WriteString(c, "HTTP/1.1 204 OK\r\n\r\n")
+				_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+				_, _ = http.ReadRequest(r)
+			}
+		})
+		l.agent("front", frontAddr, l.toWeb())
+		for range requests {
+			l.send(request("POST", "/"))
+		}
+		if served.Load() != requests {
+			t.Errorf("%d of %d requests were served", served.Load(), requests)
+		}
+	})
+}
