@@ -169,14 +169,14 @@ func (f *Facts) acceptsAnnouncedAddr(n Heard) bool {
 	return n.Addr.Addr() == n.From || f.acceptsAddr(n.Addr.Addr())
 }
 
-// acceptedPeers returns the distinct nodes whose beats are accepted. It omits nodes that are
-// leaving, which includes other doctors.
+// acceptedPeers returns the distinct nodes whose beats are accepted. Nodes that are leaving, such as
+// other doctors, count too: their beats show just as well that the network works.
 func (f *Facts) acceptedPeers(links []Link) (all []Heard) {
 	seen := map[node.ID]bool{}
 	for _, l := range links {
 		for _, s := range l.Sources {
 			for _, n := range s.Nodes {
-				if f.acceptsAddr(s.From) && f.acceptsAnnouncedAddr(n) && n.State != node.Leaving && !seen[n.ID] {
+				if f.acceptsAddr(s.From) && f.acceptsAnnouncedAddr(n) && !seen[n.ID] {
 					seen[n.ID] = true
 					all = append(all, n)
 				}

@@ -146,7 +146,8 @@ func (r *Report) verdict(f *Facts) string {
 		return "No problem found, but checking for peers needs a running agent on this host."
 	}
 	// A fetched status page that lists this host shows that a hop would connect and be trusted.
-	if f.TrialError != "" && slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" }) {
+	failedQuery := slices.ContainsFunc(f.Answers, func(a Answer) bool { return a.Error != "" })
+	if f.TrialError != "" && (failedQuery || len(f.Answers) == 0) {
 		return "Beats work: " + f.successSummary() + "; requests were not tested."
 	}
 	return "All checks passed: " + f.successSummary() + "."

@@ -168,11 +168,11 @@ var judged = []struct {
 		f.Links[0].Wire, f.Answers = f.Links[0].Wire[:1], f.Answers[:1]
 		f.Agent.Nodes[1].Age = 5 * time.Minute
 	}, ""},
-	{"another doctor is no peer", func(f *Facts) {
+	{"only another doctor sends beats", func(f *Facts) {
 		d := www(2)
-		d.State = node.Leaving
+		d.State, f.TrialError = node.Leaving, "no agent is running"
 		f.withoutPeers().Links[0].add(beats("10.58.4.2", kindAccepted, 5, d))
-	}, "peers"},
+	}, ""},
 	{"other hosts are clones", func(f *Facts) { f.withAgent().Agent.Doubles = true }, ""},
 	{"the agent has findings", func(f *Facts) { f.withAgent().Agent.Findings = []string{"this agent is late by 3 s"} }, ""},
 

@@ -48,7 +48,8 @@ func (x *examination) queryPeers(ctx context.Context) []Answer {
 // peersToQuery returns up to maxQueriedPeers live peers known to the doctor or the local agent.
 func (x *examination) peersToQuery() []Heard {
 	f := x.facts
-	peers := f.acceptedPeers(f.Links)
+	// A node that is leaving, such as another doctor, has no status page to query.
+	peers := slices.DeleteFunc(f.acceptedPeers(f.Links), func(h Heard) bool { return h.State == node.Leaving })
 	if f.Agent != nil {
 		for _, k := range f.Agent.Nodes {
 			if len(peers) >= maxQueriedPeers {
