@@ -94,4 +94,16 @@ func holderWithoutClientsYields(t *testing.T) {
 			b.lists(1, "this host is cut off")
 		})
 	}
+	for _, address := range []string{sharedV4, sharedV6} {
+		t.Run(address+" without neighbors", func(t *testing.T) {
+			t.Parallel()
+			b := newBalancersWithPrivateNetwork(t, address)
+			b.Isolate(1)
+			for i := 1; i <= 4; i++ { // as if host 1 had been cut off from the start
+				b.do(i, "ip", "neigh", "flush", "dev", "eth0")
+			}
+			lab.Eventually(t, time.Minute, func() error { return b.get(address, time.Second) })
+			b.heldBy(2, address)
+		})
+	}
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // neighborConn probes for and announces one address on a link, using ARP (RFC 5227) or neighbor
-// discovery (RFC 4861, 4862). Incoming packets are not parsed: a BPF filter passes only those that
-// concern the address.
+// discovery (RFC 4861, 4862). A BPF filter passes and classifies the packets that concern the
+// address, so that nothing but a sender's address is read from them.
 type neighborConn struct {
 	ifi    *net.Interface
 	addr   netip.Addr
@@ -29,6 +29,8 @@ type neighborConn struct {
 	// Set by poll, and cleared by the caller that uses them.
 	claimedBy, repliedBy string // MAC addresses
 	requested            bool
+
+	clients []netip.Addr // the last hosts that looked up the address, oldest first
 }
 
 const (
@@ -59,6 +61,8 @@ const (
 	packetClaim   = iota + 1 // an ARP request from the address
 	packetReply              // an ARP reply from it, or a neighbor advertisement for it
 	packetRequest            // a probe for it from a host that can serve
+
+	packetLookup = 24 // any other request for it; long enough to include the sender's address
 )
 
 // packetField is a condition on a packet: size bytes at the offset have the value.
@@ -84,6 +88,14 @@ func acceptAs(class uint32, fields []packetField, more ...packetField) (filter [
 	return append(filter, bpf.RetConstant{Val: class})
 }
 
+// Offsets in an ARP packet.
+const (
+	arpOperation      = 6
+	arpSender         = 14
+	arpTargetHardware = 18
+	arpTarget         = 24
+)
+
 // Offsets in an IPv6 header.
 const (
 	ipv6PayloadLength = 4
@@ -94,23 +106,24 @@ const (
 // addressFilter returns the protocol and the filter for the on-link packets that concern a.
 func addressFilter(a netip.Addr) (protocol int, filter []bpf.Instruction) {
 	if a.Is4() {
-		const operation, sender, targetHardware, target = 6, 14, 18, 24
 		return unix.ETH_P_ARP, slices.Concat(
-			acceptAs(packetReply, addressFields(sender, a), packetField{operation, 2, arpReply}),
-			acceptAs(packetClaim, addressFields(sender, a)),
-			acceptAs(packetRequest, addressFields(target, a),
-				packetField{sender, 4, 0}, packetField{targetHardware, 4, 0}))
-	}
-	message := func(kind ipv6.ICMPType) []packetField {
-		return append([]packetField{
-			{ipv6NextHeader, 2, unix.IPPROTO_ICMPV6<<8 | 255}, // and the hop limit
-			{ipv6.HeaderLen, 1, uint32(kind)},
-		}, addressFields(ipv6.HeaderLen+8, a)...)
+			acceptAs(packetReply, addressFields(arpSender, a), packetField{arpOperation, 2, arpReply}),
+			acceptAs(packetClaim, addressFields(arpSender, a)),
+			acceptAs(packetRequest, addressFields(arpTarget, a),
+				packetField{arpSender, 4, 0}, packetField{arpTargetHardware, 4, 0}))
 	}
 	probe := append(addressFields(ipv6Source, netip.IPv6Unspecified()), packetField{ipv6PayloadLength, 2, 24})
 	return unix.ETH_P_IPV6, slices.Concat(
-		acceptAs(packetReply, message(ipv6.ICMPTypeNeighborAdvertisement)),
-		acceptAs(packetRequest, message(ipv6.ICMPTypeNeighborSolicitation), probe...))
+		acceptAs(packetReply, neighborMessage(ipv6.ICMPTypeNeighborAdvertisement, a)),
+		acceptAs(packetRequest, neighborMessage(ipv6.ICMPTypeNeighborSolicitation, a), probe...))
+}
+
+// neighborMessage returns the fields of a neighbor discovery message about a.
+func neighborMessage(kind ipv6.ICMPType, a netip.Addr) []packetField {
+	return append([]packetField{
+		{ipv6NextHeader, 2, unix.IPPROTO_ICMPV6<<8 | 255}, // and the hop limit
+		{ipv6.HeaderLen, 1, uint32(kind)},
+	}, addressFields(ipv6.HeaderLen+8, a)...)
 }
 
 // poll records the packets from other hosts that have arrived. It reads the socket directly, so
@@ -119,14 +132,17 @@ func (n *neighborConn) poll() {
 	raw, err := n.conn.SyscallConn()
 	if err == nil {
 		_ = raw.Control(func(fd uintptr) {
+			var head [packetLookup]byte
 			for i := 0; i < 1000 && err == nil; i++ {
 				var class int
 				var from unix.Sockaddr
-				class, from, err = unix.Recvfrom(int(fd), make([]byte, packetRequest), unix.MSG_DONTWAIT)
+				class, from, err = unix.Recvfrom(int(fd), head[:], unix.MSG_DONTWAIT)
 				switch l, ok := from.(*unix.SockaddrLinklayer); {
 				case !ok || bytes.Equal(l.Addr[:macSize], n.ifi.HardwareAddr):
 				case class == packetRequest:
 					n.requested = true
+				case class == packetLookup:
+					n.recordClient(&head)
 				default:
 					n.claimedBy = net.HardwareAddr(l.Addr[:macSize]).String()
 					if class == packetReply {
@@ -176,8 +192,14 @@ func (n *neighborConn) solicit(from netip.Addr) error {
 
 func (n *neighborConn) sendSolicitation(from netip.Addr, option []byte) error {
 	a := n.addr.As16()
-	solicited := netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, a[13], a[14], a[15]})
-	return n.sendICMP(ipv6.ICMPTypeNeighborSolicitation, from, solicited, slices.Concat(make([]byte, 4), a[:], option))
+	body := slices.Concat(make([]byte, 4), a[:], option)
+	return n.sendICMP(ipv6.ICMPTypeNeighborSolicitation, from, solicitedNodeGroup(n.addr), body)
+}
+
+// solicitedNodeGroup returns the multicast group to which lookups of an IPv6 address are sent.
+func solicitedNodeGroup(addr netip.Addr) netip.Addr {
+	a := addr.As16()
+	return netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, a[13], a[14], a[15]})
 }
 
 func (n *neighborConn) announce() error {

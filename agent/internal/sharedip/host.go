@@ -54,13 +54,14 @@ func (h *Host) Prepare(a netip.Addr, device string) error {
 	case old != nil && old.isBoundTo(ifi):
 		return nil
 	}
-	n, err := openNeighborConn(ifi, a, addressFilter)
+	n, err := openNeighborConn(ifi, a, sharedAddressFilter)
 	if err != nil {
 		return fmt.Errorf("listen for ARP or neighbor discovery on %s: %w", ifi.Name, err)
 	}
 	if old != nil {
 		old.close()
 	}
+	n.acceptLookups()
 	h.conns[a] = n
 	return nil
 }

@@ -17,7 +17,7 @@ func (h *Host) Links(of, shared []netip.Addr) (links []Link) {
 	for _, a := range of {
 		n := h.conns[a]
 		if n != nil && !slices.ContainsFunc(links, func(l Link) bool { return l.Name == n.ifi.Name }) {
-			links = append(links, describeLink(n.ifi, shared))
+			links = append(links, describeLink(n.ifi, shared, h.clientsOn(n.ifi.Name, of)))
 		}
 	}
 	return links
@@ -25,7 +25,7 @@ func (h *Host) Links(of, shared []netip.Addr) (links []Link) {
 
 // describeLink reads a link's addresses and witnesses from the kernel. After an error it omits
 // some, which at worst delays a verdict until the next call.
-func describeLink(ifi *net.Interface, shared []netip.Addr) Link {
+func describeLink(ifi *net.Interface, shared, clients []netip.Addr) Link {
 	l := Link{Name: ifi.Name}
 	device := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifi.Index}}
 	own, _ := netlink.AddrList(device, netlink.FAMILY_ALL)
@@ -35,8 +35,9 @@ func describeLink(ifi *net.Interface, shared []netip.Addr) Link {
 		}
 	}
 	add := func(ip net.IP) {
-		if _, ok := l.sourceFor(toAddr(ip)); ok && !slices.Contains(shared, toAddr(ip)) {
-			l.Witnesses = append(l.Witnesses, toAddr(ip))
+		a := toAddr(ip)
+		if _, ok := l.sourceFor(a); ok && !slices.Contains(shared, a) && !slices.Contains(l.Witnesses, a) {
+			l.Witnesses = append(l.Witnesses, a)
 		}
 	}
 	// Looking up a route to a documentation address sends nothing, and avoids listing all routes.
@@ -57,6 +58,11 @@ func describeLink(ifi *net.Interface, shared []netip.Addr) Link {
 	for _, n := range neighbors {
 		if n.State&resolved != 0 && n.IP.IsGlobalUnicast() && len(l.Witnesses) < maxNeighborWitnesses {
 			add(n.IP)
+		}
+	}
+	for _, a := range clients {
+		if len(l.Witnesses) < maxNeighborWitnesses+maxClientWitnesses {
+			add(a.AsSlice())
 		}
 	}
 	return l

@@ -29,7 +29,8 @@ const (
 type Link struct {
 	Name     string
 	Prefixes []netip.Prefix // this host's own addresses on it
-	// Witnesses are the default gateways on the link or, without any, a few recent neighbors.
+	// Witnesses are the default gateways on the link or, without any, a few recent neighbors and
+	// hosts that looked up a shared address.
 	Witnesses []netip.Addr
 }
 
