@@ -259,6 +259,7 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	whole := e.seenParts == partBit(e.parts)<<1-1
 	t.mergeTraffic(e, b, whole)
 	e.mergeAccess(b.Node.Access, whole)
+	e.mergeRouteDigests(b.Node.RouteDigests, whole)
 	if whole {
 		e.finishSequence()
 	}

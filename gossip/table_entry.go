@@ -42,6 +42,7 @@ type tableEntry struct {
 	parts       uint8
 	round       uint32 // counts accepted sequences
 	accessRound uint32 // the last round that had access digests
+	routesRound uint32 // the last round that had route digests
 	seenParts   uint64 // bitmap of the parts received of the newest sequence
 
 	// detail is the node as announced, apart from the fields above, or nil if it is out of focus.
@@ -87,7 +88,9 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 	if e.detail != nil {
 		// These fields are not in every part.
 		labels, release, access := e.detail.Labels, e.detail.Release, e.detail.Access
+		routes := e.detail.RouteDigests
 		*e.detail = *n
+		e.detail.RouteDigests = routes
 		e.detail.Traffic, e.detail.Access = nil, access
 		e.detail.Labels, e.detail.Release, e.detail.Services, e.detail.Keys = labels, release, nil, nil
 	}

@@ -42,6 +42,7 @@ type Proxy struct {
 	MaxStreams int   // concurrent streams of an HTTP/2 connection
 
 	NoCompareAccess bool // compare_access = false: other agents may have other access rules
+	NoCompareRoutes bool // compare_routes = false: other agents may have other routes for a site
 
 	BufferDir   string // for the temporary files of buffered bodies. "": node.state_dir
 	BufferMax   int64  // bytes on disk per body
@@ -61,6 +62,7 @@ func (p *parser) readProxy(s *section) {
 	x.ClientIP = s.Bool("client_ip")
 	x.Via = s.Bool("via")
 	x.NoCompareAccess = !s.BoolOr("compare_access", true)
+	x.NoCompareRoutes = !s.BoolOr("compare_routes", true)
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
 	x.Upgrade = p.readUpgrade(s)
 

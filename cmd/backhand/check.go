@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,9 +19,9 @@ func checkCommand() *cli.Command {
 		Name: "check", Usage: "check a configuration file", ArgsUsage: "[FILE]",
 		Description: "Prints every error with its line number and fix, and exits with 2 if there " +
 			"are any. Warnings point out settings that are valid but probably unintended. If an " +
-			"agent is running with this configuration, check also warns about nodes that the " +
-			"configured keys would cut off from it. As root, it warns about files that the user " +
-			"of backhand.service cannot read.",
+			"agent is running with this configuration, check also warns about routes that would " +
+			"lose all their members, and about nodes that the configured keys would cut off. As " +
+			"root, it warns about files that the user of backhand.service cannot read.",
 		Flags: []cli.Flag{
 			configFlag(), &cli.BoolFlag{
 				Name:  "announce",
@@ -57,12 +60,13 @@ func runCheck(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	result.Valid, result.Summary, result.Warnings = true, cfg.Summary(), append(result.Warnings, cfg.Warnings...)
-	// Ignore errors: if no agent is running, or it is too old for this query, skip the warning.
-	if text, err := agent.NewClient(cfg.Node.StateDir).CutOff(c.Context, cfg); err == nil && text != "" {
-		result.Warnings = append(result.Warnings, text)
+	result.Valid, result.Summary = true, cfg.Summary()
+	client := agent.NewClient(cfg.Node.StateDir)
+	result.Warnings = append(result.Warnings, fileWarnings(c.Context, cfg)...)
+	result.Warnings = append(result.Warnings, keyWarnings(c.Context, client, cfg)...)
+	if !c.Bool("announce") {
+		result.Warnings = append(result.Warnings, client.RouteWarnings(c.Context, cfg)...)
 	}
-	result.Warnings = append(result.Warnings, serviceAccessWarnings(c.Context, cfg)...)
 	var failure error
 	if c.Bool("strict") && len(result.Warnings) > 0 {
 		result.Valid, failure = false, exitCode(exitUsage)
@@ -70,13 +74,31 @@ func runCheck(c *cli.Context) error {
 	if c.Bool("json") {
 		return errors.Join(printJSON(c.App.Writer, result), failure)
 	}
-	for _, w := range result.Warnings {
-		fmt.Fprintf(c.App.Writer, "warning: %s\n", w)
-	}
+	printWarnings(c.App.Writer, result.Warnings)
 	if failure != nil {
 		fmt.Fprintf(c.App.Writer, "%s has warnings, which --strict does not allow\n", result.File)
 		return failure
 	}
 	fmt.Fprintf(c.App.Writer, "%s is good: %s\n", result.File, result.Summary)
 	return nil
+}
+
+// fileWarnings returns the warnings that do not depend on a running agent.
+func fileWarnings(ctx context.Context, cfg *config.Config) []string {
+	return slices.Concat(cfg.Warnings, serviceAccessWarnings(ctx, cfg))
+}
+
+// keyWarnings warns about nodes that the keys in cfg would cut off. It returns nothing if no agent
+// is running, or if the agent is too old for this query.
+func keyWarnings(ctx context.Context, client *agent.Client, cfg *config.Config) []string {
+	if text, err := client.CutOff(ctx, cfg); err == nil && text != "" {
+		return []string{text}
+	}
+	return nil
+}
+
+func printWarnings(w io.Writer, warnings []string) {
+	for _, text := range warnings {
+		fmt.Fprintf(w, "warning: %s\n", text)
+	}
 }

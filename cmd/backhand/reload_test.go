@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"backhand/agent"
 )
 
 func TestReloadPrintsTheWarningsOfCheck(t *testing.T) {
@@ -64,5 +66,52 @@ func TestReloadSucceedsIfWarningsCannotBeFetched(t *testing.T) {
 	defer server.Close()
 	if code, out, errs := runs(t, "reload", "--state-dir", dir); code != exitOK || out != "reloaded\n" || errs != "" {
 		t.Errorf("%d %q %q", code, out, errs)
+	}
+}
+
+func TestReloadWithAMistypedFarm(t *testing.T) {
+	_, file := startEngine(t, `
+[[farm]]
+name = "jobs"
+member = [{ name = "app01", url = "http://127.0.0.1:1" }]
+[[farm]]
+name = "jbos"
+forward_down = "jobs"
+[[listen]]
+address = "127.0.0.1:`+freePort(t)+`"
+[[route]]
+path = "/"
+farm = "jobs"
+`)
+	stateDir := filepath.Join(filepath.Dir(file), "state")
+	if code, out, errs := runs(t, "reload", "--strict", "--config", file); code != exitOK {
+		t.Fatalf("a file without warnings: %d %q %q", code, out, errs)
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mistyped := strings.Replace(string(text), `farm = "jobs"`, `farm = "jbos"`, 1)
+	if err := os.WriteFile(file, []byte(mistyped), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		args []string
+		code int
+		farm string
+	}{
+		{[]string{"check", file}, exitOK, "jobs"},
+		{[]string{"check", "--strict", file}, exitUsage, "jobs"},
+		{[]string{"reload", "--strict", "--config", file}, exitUsage, "jobs"},
+		{[]string{"reload", "--strict", "--state-dir", stateDir}, exitUsage, "jobs"},
+		{[]string{"reload", "--config", file}, exitOK, "jbos"},
+	} {
+		code, out, errs := runs(t, tt.args...)
+		if code != tt.code || strings.Count(out+errs, `did you mean "jobs"?`) != 1 {
+			t.Errorf("%q: %d %q %q", tt.args, code, out, errs)
+		}
+		if view, err := agent.NewClient(stateDir).View(t.Context()); err != nil || view.Routes[0].Farm != tt.farm {
+			t.Errorf("after %q: routes %+v, %v", tt.args, view.Routes, err)
+		}
 	}
 }

@@ -81,7 +81,7 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // later parts are rejected above
 	services, labels, keys := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
-	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0]}
+	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0], RouteDigests: beat.Node.RouteDigests[:0]}
 	block := r.readBlock()
 	p.parseNodeBlock(&block, &beat.Node)
 	r.inheritError(&block)
@@ -112,7 +112,7 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 	if !r.ok() {
 		return
 	}
-	var seen [extAccess + 1]bool
+	var seen [extRoutes + 1]bool
 	for rest := (reader{b: r.b}); len(rest.b) > 0; {
 		kind, block := rest.u8(), rest.readBlock()
 		if !block.ok() || int(kind) >= len(seen) || seen[kind] {
@@ -132,6 +132,8 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 			readLoad(&block, beat.Node.Services)
 		case kind == extAccess:
 			readAccess(&block, &beat.Node)
+		case kind == extRoutes:
+			readRoutes(&block, &beat.Node)
 		case kind == extPushedStats:
 			p.parsePushedStats(&block, beat.Node.Services)
 		}

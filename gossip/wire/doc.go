@@ -161,6 +161,17 @@
 //	4  [backhand/gossip/node.FarmHash] of its name
 //	2  digest of the access rules that apply to it; 0 if there are none
 //
+// Type 9 has digests of a load balancer's routes, in at most 700 bytes and in any one part that has
+// room. Its sites are divided into 64 buckets:
+//
+//	1  version of this value, 1
+//	1  bit 0 the agent is a member of a farm that its routes name
+//	8  bitmap of the non-empty buckets, bit 0 for the first
+//	2  for each of those: digest of its sites
+//	   for up to 80 sites of the buckets that differ from a peer's, in rotation:
+//	5  hash of the host name; 0 for the routes without one
+//	2  digest of its routes
+//
 // # Note
 //
 // A note is a message from one agent to all others about something other than its own state, such

@@ -1,0 +1,59 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+const validUser = "joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"
+
+func TestRefusesAllClients(t *testing.T) {
+	t.Parallel()
+	files := map[string]string{"good": "192.0.2.0/24", "bad": "1 to 9", "empty": "", "users": "invalid\n" + validUser}
+	const closed = "{path='/', farm='web', deny=['{dir}/bad']}"
+	for routes, want := range map[string]bool{
+		closed: true,
+		"{path='/', farm='web', allow=['{dir}/missing']}":                                              true,
+		"{path='/', farm='web', allow=['{dir}/empty']}":                                                true,
+		"{path='/', farm='web', users='{dir}/bad'}":                                                    true,
+		"{path='/', answer=204, deny=['{dir}/bad']}":                                                   true,
+		closed + ", {host='old.test', redirect='https://new.test'}":                                    true,
+		closed + ", {host='a.test', path='/a/b', farm='api', inherit=true}":                            true,
+		"{host='*.a.test', deny=['{dir}/bad']}, {host='b.a.test', farm='web', inherit=true}":           true,
+		"{path='/', farm='web', deny=['{dir}/good']}":                                                  false,
+		"{path='/', farm='web', deny=['{dir}/empty']}":                                                 false,
+		"{path='/', farm='web', deny=['0.0.0.0/0', '::/0']}":                                           false,
+		"{path='/', farm='web', users='{dir}/users'}":                                                  false,
+		"{path='/', farm='web'}, {path='/admin', deny=['{dir}/bad']}":                                  false,
+		closed + ", {path='/api', farm='api'}":                                                         false,
+		closed + ", {path='/open', inherit=false}":                                                     false,
+		"{path='/', allow=['{dir}/bad']}, {path='/a', farm='web', inherit=true, allow=['{dir}/good']}": false,
+	} {
+		if got := refusesAllClients(loadText(t, withRoutes(routes), files), true); got != want {
+			t.Errorf("%s: got %t", routes, got)
+		}
+	}
+	for path, want := range map[string]bool{"/": true, "/admin": false} {
+		text := withRoutes("{path='"+path+"', deny=['{dir}/bad']}") + serveWeb("http://127.0.0.1:1")
+		if got := refusesAllClients(loadText(t, text, files), false); got != want {
+			t.Errorf("a member with a closed %s: got %t", path, got)
+		}
+	}
+}
+
+func TestReadinessFollowsThePasswordFile(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	f := start(t, withRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
+	if code, body := f.get("/backhand/ready"); code != 503 || f.readiness.canServe() {
+		t.Errorf("without the file: %d %s", code, body)
+	}
+	if err := os.WriteFile(users, []byte(validUser), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	f.waitForReadiness(200)
+}

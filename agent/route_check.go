@@ -1,0 +1,178 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/spelling"
+	"backhand/proxy"
+	"backhand/status"
+)
+
+// routeFarms returns every farm that r names: in farm or to, and in forward_auth.
+func routeFarms(r *config.Route) (farms []string) {
+	if r.Farm != "" {
+		farms = append(farms, r.Farm)
+	}
+	if r.ForwardAuth != nil {
+		farms = append(farms, r.ForwardAuth.Farm)
+	}
+	return farms
+}
+
+// isAuthFarm reports whether r uses the farm only for forward_auth.
+func isAuthFarm(r *config.Route, farm string) bool {
+	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && r.Farm != farm
+}
+
+// forwardsRequests reports whether r names a farm for its requests.
+func forwardsRequests(r *config.Route) bool {
+	return slices.ContainsFunc(routeFarms(r), func(farm string) bool { return !isAuthFarm(r, farm) })
+}
+
+func isConditional(r *config.Route) bool {
+	return r.When != "" || r.PathRegex != "" || r.HostRegex != ""
+}
+
+// isCatchAll reports whether r matches every request to its ports.
+func isCatchAll(r *config.Route) bool {
+	return r.Path == "/" && len(r.Host)+len(r.Files) == 0 && !isConditional(r)
+}
+
+func servesFarm(cfg *config.Config, farm string) bool {
+	return slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm })
+}
+
+func acceptsClients(cfg *config.Config) bool {
+	return slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return !l.NoClients })
+}
+
+// RouteWarnings returns warnings about an agent that could serve nothing with cfg, and about routes
+// that have members now but would have none. The latter need a running agent, of any version.
+func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
+	if reason := servesNothingReason(cfg); reason != "" {
+		warnings = append(warnings, reason)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if view, err := c.View(ctx); err == nil {
+		warnings = append(warnings, lostMemberWarnings(cfg, &view)...)
+	}
+	for i, text := range warnings {
+		warnings[i] = cfg.Hide(cfg.Path + ": " + text)
+	}
+	return warnings
+}
+
+// servesNothingReason explains why cfg lets a load balancer serve no request, or returns "".
+func servesNothingReason(cfg *config.Config) string {
+	hasTLS := slices.ContainsFunc(cfg.Listen, config.Listen.TLS)
+	serves := func(r config.Route) bool {
+		if r.Redirect != "" {
+			return r.Redirect != proxy.RedirectHTTPS || !hasTLS // or the client comes back here
+		}
+		isRefusal := r.Answer == http.StatusForbidden || r.Answer == http.StatusNotFound
+		return forwardsRequests(&r) || r.Answer != 0 && !isRefusal
+	}
+	switch {
+	case lacksRoutes(cfg):
+		return noRoutesProblem + ": " + noRoutesRemedy
+	case len(cfg.Route) == 0 || len(cfg.Serve) > 0 || cfg.Athena.On() || len(cfg.Listen) == 0:
+	case !acceptsClients(cfg):
+		return "this agent has routes but serves no request, because every listener has " +
+			"clients = false: add a [[listen]] for clients"
+	case !slices.ContainsFunc(cfg.Route, serves):
+		return "no route names a farm or redirects to another site, so this agent serves no " +
+			"request: add a [[route]] with a farm"
+	}
+	return ""
+}
+
+// lostMemberWarnings describes the routes that have members in view but would have none with cfg.
+func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []string) {
+	if view.Cluster != cfg.Cluster || view.Agent.ConfigHash == fmt.Sprintf("%016x", cfg.Hash) {
+		return nil
+	}
+	before, after := farmsWithMembers(cfg, view)
+	// Routes are recognized by their labels.
+	running, hadMembers := map[string]bool{}, map[string]bool{}
+	for _, r := range view.Routes {
+		running[r.Name] = running[r.Name] || r.Farm != ""
+		if before[r.Farm] {
+			hadMembers[r.Name] = true
+		}
+	}
+	labels, removed := make([]string, len(cfg.Route)), maps.Clone(hadMembers)
+	for i, r := range cfg.Route {
+		labels[i] = r.ProxyRoute().Label()
+		if _, known := running[labels[i]]; !known {
+			labels[i] = cfg.Hide(labels[i])
+		}
+		delete(removed, labels[i])
+	}
+	names, warned := slices.Sorted(maps.Keys(after)), map[string]bool{}
+	for i, r := range cfg.Route {
+		hadFarm, known := running[labels[i]]
+		for _, farm := range routeFarms(&r) {
+			affected := hadMembers[labels[i]] ||
+				!known && len(removed) > 0 || // it may be one of those, with another host, path or name
+				!hadFarm && !forwardsRequests(&r) && len(hadMembers) > 0 // it guards other routes
+			if !affected || after[farm] || warned[farm] {
+				continue
+			}
+			warned[farm] = true
+			remedy := "correct the name, or start a member first"
+			if nearest := spelling.Nearest(farm, names); nearest != "" {
+				remedy = fmt.Sprintf("did you mean %q?", nearest)
+			}
+			warnings = append(warnings, fmt.Sprintf("route %s names farm %q, which "+
+				"would have no members: %s", labels[i], farm, remedy))
+		}
+	}
+	return warnings
+}
+
+// farmsWithMembers returns the farms that have members in view, and those that would with cfg.
+func farmsWithMembers(cfg *config.Config, view *status.View) (before, after map[string]bool) {
+	before, after = map[string]bool{}, map[string]bool{}
+	listed := map[string]int{}
+	for _, row := range view.Rows {
+		listed[row.Farm]++
+		if row.Farm == "" || slices.Contains([]status.State{status.Leaving, status.Left, status.Stale}, row.State) {
+			continue
+		}
+		before[row.Farm] = true
+		isReceived := !cfg.Gossip.Alone()
+		if row.Untrusted {
+			isReceived = cfg.Heartbeat.Listens()
+		}
+		if !row.Self && !row.Physical && isReceived {
+			after[row.Farm] = true
+		}
+	}
+	addUnlisted := func(farm string, members int) { // a large cluster has more members than rows
+		if members > listed[farm] {
+			before[farm], after[farm] = true, true
+		}
+	}
+	for _, f := range view.AllFarms {
+		addUnlisted(f.Name, f.Members)
+	}
+	for _, r := range view.Routes {
+		addUnlisted(r.Farm, r.Members)
+	}
+	for _, s := range cfg.Serve {
+		after[s.Farm] = true
+	}
+	for _, f := range cfg.Farm {
+		if len(f.Member) > 0 {
+			after[f.Name] = true
+		}
+	}
+	return before, after
+}

@@ -1,0 +1,68 @@
+package agent
+
+import (
+	"strings"
+	"testing"
+
+	"backhand/status"
+)
+
+func TestServesNothingWarning(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]bool{
+		"{head}": true,
+		withRoutes("{path='/', allow=['192.0.2.0/24']}"):         true,
+		withRoutes("{path='/', answer=404}"):                     true,
+		withRoutes("{path='/', farm='web'}") + "clients = false": true,
+		"{head}\nclients = false":                                false,
+		"{head}\nredirect = 'https'":                             false,
+		"{head}\n" + serveWeb("http://127.0.0.1:1"):              false,
+		withRoutes("{path='/', redirect='https://new.test'}"):    false,
+		withRoutes("{path='/', redirect='https'}"):               false,
+		withRoutes("{path='/', answer=503}"):                     false,
+		withRoutes("{path='/', to='http://127.0.0.1:1/'}"):       false,
+	} {
+		if got := servesNothingReason(loadText(t, text, nil)); (got != "") != want {
+			t.Errorf("%s\nwarning: %q", text, got)
+		}
+	}
+}
+
+func TestLostMemberWarnings(t *testing.T) {
+	t.Parallel()
+	view := &status.View{
+		Cluster: "test",
+		Routes:  []status.RouteView{{Name: "/", Farm: "blue"}, {Name: "/admin"}, {Name: "/soon", Farm: "soon"}},
+		Rows: []status.Row{
+			{Farm: "blue", State: status.Up},
+			{Farm: "green", State: status.Draining},
+			{Farm: "gone", State: status.Left},
+			{Farm: "static", State: status.Up, Physical: true},
+			{Farm: "local", State: status.Up, Self: true},
+		},
+		AllFarms: []status.FarmFigures{{Name: "unlisted", Members: 3}},
+	}
+	const gossip = "[gossip]\npeers = ['127.0.0.1:1']\naccept = ['127.0.0.1']\n"
+	const blue = "{path='/', farm='blue'}"
+	for _, tt := range []struct{ routes, rest, want string }{
+		{"{path='/', farm='bleu'}", gossip, `route / names farm "bleu", which would have no members: did you mean "blue"?`},
+		{"{path='/', to='http://gren/a'}", gossip, `did you mean "green"?`},
+		{"{host='a.test', farm='bleu'}", gossip, `"bleu"`},
+		{"{path='/', farm='blue', forward_auth={url='http://auth/'}}", gossip, `"auth"`},
+		{blue + ", {path='/admin', forward_auth={url='http://auth/'}}", gossip, `"auth"`},
+		{"{path='/', farm='gone'}", gossip, `"gone"`},
+		{"{path='/', farm='static'}", gossip, `"static"`},
+		{"{path='/', farm='local'}", gossip, `"local"`},
+		{blue, "", `"blue"`},
+		{"{path='/', farm='green'}", gossip, ""},
+		{"{path='/', farm='unlisted'}", gossip, ""},
+		{"{path='/', farm='new'}", farmOfOne("new", "http://127.0.0.1:1"), ""},
+		{"{path='/', farm='web'}", serveWeb("http://127.0.0.1:1"), ""},
+		{blue + ", {path='/soon', farm='soon'}, {path='/new', farm='new'}", gossip, ""},
+	} {
+		got := strings.Join(lostMemberWarnings(loadText(t, withRoutes(tt.routes)+tt.rest, nil), view), "\n")
+		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
+			t.Errorf("%s: got %q, want %q", tt.routes, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/routedrift"
+	"backhand/candidacy"
+	"backhand/status"
+)
+
+// loadText loads a configuration as a starting agent does. {dir} stands for a new directory with
+// the files.
+func loadText(t *testing.T, text string, files map[string]string) *config.Config {
+	t.Helper()
+	dir := t.TempDir()
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := prepare(t, strings.ReplaceAll(text, "{dir}", dir))
+	cfg, err := config.Load(f.file, candidacy.Builtin(), config.ForRun(), config.Lenient())
+	if err != nil {
+		t.Fatalf("%s\n%v", text, err)
+	}
+	return cfg
+}
+
+// withRoutes returns a configuration with the routes, which are inline tables.
+func withRoutes(routes string) string { return "route = [" + routes + "]\n{head}\n" }
+
+func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
+	t.Parallel()
+	const root, api = "{path='/', farm='web'}", "{path='/api', farm='api'}"
+	const get, put = `{when='method != "GET"', farm='a'}`, `{when='method != "PUT"', farm='b'}`
+	const files = "{path='/', farm='web', deny=['{dir}/nets'], users='{dir}/users', error_pages={503='{dir}/a.html'}}"
+	for _, tt := range []struct {
+		a, b  string
+		equal bool
+	}{
+		{root + "," + api, api + "," + root, true},
+		{files, files, true},
+		{root, "{path='/', farm='web', name='main'}", true},
+		{"{host=['a.test', 'b.test'], farm='web'}", "{host='b.test', farm='web'}, {host='A.test', farm='web'}", true},
+		{root, "{path='/', farm='api'}", false},
+		{root, root + "," + api, false},
+		{root, "{path='/', farm='web', chain=['byRandom']}", false},
+		{root, "{path='/', farm='web', max_body='1MB'}", false},
+		{root, "{path='/', farm='web', forward_auth={url='http://auth/'}}", false},
+		{"{path='/', farm='web', request_headers={A='1'}}", "{path='/', farm='web', request_headers={A='2'}}", false},
+		{get + "," + put, put + "," + get, false},
+	} {
+		content := map[string]string{"nets": "192.0.2.0/24", "a.html": "sorry"}
+		a, b := routeTable(loadText(t, withRoutes(tt.a), content)), routeTable(loadText(t, withRoutes(tt.b), content))
+		if a == nil || reflect.DeepEqual(a, b) != tt.equal {
+			t.Errorf("%s and %s: want equal = %t", tt.a, tt.b, tt.equal)
+		}
+	}
+	for _, text := range []string{
+		withRoutes(root) + "clients = false", withRoutes(root) + "[proxy]\ncompare_routes = false",
+		"{head}\n" + serveWeb("http://127.0.0.1:1"),
+	} {
+		if routeTable(loadText(t, text, nil)) != nil {
+			t.Errorf("this file is compared:\n%s", text)
+		}
+	}
+}
+
+func TestRouteDriftAcrossTwoAgents(t *testing.T) {
+	t.Parallel()
+	const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '100ms'\n"
+	a, b := freePort(t), freePort(t)
+	one := start(t, withRoutes("{host='shop.test', farm='blue'}, {path='/', farm='web'}")+fmt.Sprintf(gossip, a, b), Options{})
+	otherFile := withRoutes("{host='shop.test', farm='green'}, {path='/', farm='web'}") + fmt.Sprintf(gossip, b, a)
+	other := start(t, otherFile, Options{})
+	expect := func(f *fixture, want string) {
+		t.Helper()
+		f.eventually(func() error {
+			var info status.Info
+			f.routeDrift.AddStatus(&info, time.Now().Add(routedrift.ReportDelay))
+			if got, _, _ := strings.Cut(strings.Join(texts(info.Findings), "|"), ";"); got != want || len(info.Findings) > 1 {
+				return fmt.Errorf("findings: %+v, want %q", info.Findings, want)
+			}
+			return nil
+		})
+	}
+	const problem = "the routes for shop.test differ between www1 (%s) and www1 (%s)"
+	expect(one, fmt.Sprintf(problem, one.url[len("http://"):], other.url[len("http://"):]))
+	if other.write(otherFile + "[proxy]\ncompare_routes = false\n"); other.Reload() != nil {
+		t.Fatal(other.logged())
+	}
+	expect(one, "")
+	expect(other, "")
+}
