@@ -39,7 +39,8 @@ var arrows = map[string]string{
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
-		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when",
+		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
+		"proxy/internal/waitqueue",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -63,6 +64,8 @@ var arrows = map[string]string{
 
 	"proxy/internal/filter":   filterImports,
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
+
+	"proxy/internal/waitqueue": "proxy/internal/memory",
 
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/memory":   "",
@@ -116,7 +119,7 @@ var arrows = map[string]string{
 // with connections (socket, pool, h2 and h2c), so a rule cannot reach an exchange or an attempt.
 const filterImports = "proxy/h1 proxy/internal/compression proxy/internal/errorpage proxy/internal/failure " +
 	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
-	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when"
+	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when proxy/internal/waitqueue gossip/node"
 
 // tableName returns the name of a package in the tables, where all filters share one.
 func tableName(pkg string) string {

@@ -86,6 +86,8 @@ var routeSettings = []routeSetting{
 	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},
 	{key: "response_head", percent: 5, values: quoted("10m")},
 	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},
+	{key: "hold", percent: 5, values: quoted("0s", "10s")},
+	{key: "retry_404", percent: 5, values: []string{"true", "false"}},
 	{key: "error_pages", percent: 5, values: []string{`{ 4xx = "{dir}/page.html" }`, `{ 503 = "" }`, "{}"}},
 	{key: "intercept_errors", percent: 5, values: []string{"true", "false"}},
 	{key: "compress", percent: 7, values: []string{"true", "false", `["gzip"]`}},

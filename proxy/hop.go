@@ -139,7 +139,7 @@ func (x *exchange) writeTimeout() time.Duration {
 // Backhand-Hop.
 func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
 	keepsLocation := rewrite.LocationFor(x.rules) == rewrite.LocationOff
-	if x.routeLimits == (hop.RouteLimits{}) && !keepsLocation {
+	if x.routeLimits == (hop.RouteLimits{}) && !keepsLocation && !x.at.excuses404 {
 		return b
 	}
 	b = append(b, hop.HeaderTerms+": "...)
@@ -148,6 +148,9 @@ func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
 	b = strconv.AppendInt(b, x.routeLimits.ResponseHeaderTimeout.Milliseconds(), 10)
 	if keepsLocation {
 		b = append(b, ","+hop.TermKeepLocation...)
+	}
+	if x.at.excuses404 {
+		b = append(b, ","+hop.TermExcuse404...)
 	}
 	if x.h.cfg.Proof != nil {
 		c := x.newClaim(false, x.h.cfg.Self)

@@ -33,7 +33,7 @@ func (h *Handler) shortageFindings(now time.Time) (out []Finding) {
 			raiseLimit + ", or block the flood of addresses with deny",
 		},
 		{
-			h.memory.Replies.Refusals(), "pages of an authentication service were omitted",
+			h.memory.Replies.Refusals(), "404 pages or pages of an authentication service were omitted",
 			raiseLimit + ", or make the pages smaller",
 		},
 	} {

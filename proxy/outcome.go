@@ -28,6 +28,14 @@ type Outcome struct {
 	// one.
 	Hedge string
 
+	// Hold is the result of [Rules.Hold]: "released", "expired", "canceled" (by the client or the
+	// total timeout), "full" (too many were waiting), or "" if the farm had a usable member.
+	Hold string
+	Held time.Duration // the time that it waited, which is part of Wait and Took
+	// Retry404 is the result of [Rules.Retry404]: "found", "missing", "limited" (by the rate), or ""
+	// if there was nothing to repeat.
+	Retry404 string
+
 	Route string // its label; "" if no route applied
 	Farm  string // the route's farm, or the one at which forwards ended
 	// Member is the last member tried. It is nil for a local response, or a local origin that is

@@ -204,6 +204,7 @@ type bodyPump struct {
 	x            *exchange
 	conn         *pool.Conn
 	continueGate chan struct{} // closed to start after Expect: 100-continue; nil: start at once
+	refusalGate  chan struct{} // closed to end the pause of waitState.refusalDelay; nil: no pause
 	stopped      atomic.Bool
 	ended        atomic.Bool   // the pump no longer touches the body
 	done         chan struct{} // closed when the goroutine exits
@@ -234,7 +235,28 @@ func (x *exchange) startPump(m *pool.Conn) {
 	if x.isGRPC() {
 		b.startDuplex(x.now)
 	}
-	go p.run(p.continueGate)
+	pause := uploadPause{}
+	if x.waiting.canWait && x.at.toAgent {
+		p.refusalGate = make(chan struct{})
+		pause = uploadPause{p.refusalGate, time.Now().Add(x.waiting.refusalDelay())}
+	}
+	go p.run(p.continueGate, pause)
+}
+
+// uploadPause delays the first read that would make a body impossible to replay.
+type uploadPause struct {
+	gate  <-chan struct{} // nil: no pause
+	until time.Time
+}
+
+// waitForGate waits until gate is closed or the timeout has passed.
+func waitForGate(gate <-chan struct{}, timeout time.Duration) {
+	t := time.NewTimer(timeout)
+	defer t.Stop()
+	select {
+	case <-gate:
+	case <-t.C:
+	}
 }
 
 // startDuplex lets progress in either direction hold off the timeouts of both. It applies once the
@@ -328,15 +350,19 @@ func (p *bodyPump) waitSent() bool {
 	return p.err == nil && p.panicValue == nil && p.x.body.err == io.EOF
 }
 
-// releaseGate ends the wait for 100 Continue.
+// releaseGate ends the waits for 100 Continue and for a refusal.
 func (p *bodyPump) releaseGate() {
+	if p.refusalGate != nil {
+		close(p.refusalGate)
+		p.refusalGate = nil
+	}
 	if p.continueGate != nil {
 		close(p.continueGate)
 		p.continueGate = nil
 	}
 }
 
-func (p *bodyPump) run(hold <-chan struct{}) {
+func (p *bodyPump) run(hold <-chan struct{}, pause uploadPause) {
 	defer close(p.done)
 	defer func() {
 		if r := recover(); r != nil {
@@ -345,7 +371,7 @@ func (p *bodyPump) run(hold <-chan struct{}) {
 		p.ended.Store(true)
 		p.x.timeouts.waker.wake() // the exchange waits without a timeout until now
 	}()
-	p.err = p.copyBody(hold)
+	p.err = p.copyBody(hold, pause)
 }
 
 // repanic resumes the pump's panic in the exchange's goroutine, where it ends only one connection.
@@ -356,14 +382,9 @@ func (p *bodyPump) repanic() {
 	}
 }
 
-func (p *bodyPump) copyBody(hold <-chan struct{}) error {
+func (p *bodyPump) copyBody(hold <-chan struct{}, pause uploadPause) error {
 	if hold != nil {
-		t := time.NewTimer(expectContinueTimeout)
-		defer t.Stop()
-		select {
-		case <-hold:
-		case <-t.C:
-		}
+		waitForGate(hold, expectContinueTimeout)
 	}
 	if err := p.sendSpooled(); err != nil {
 		return err
@@ -374,6 +395,11 @@ func (p *bodyPump) copyBody(hold <-chan struct{}) error {
 	out := socket.NewBuffer(16 << 10)
 	defer out.Release()
 	for p.x.body.err == nil && !p.stopped.Load() {
+		if pause.gate != nil && p.x.body.bufferedLen() >= maxReplayBytes {
+			waitForGate(pause.gate, time.Until(pause.until))
+			pause.gate = nil
+			continue
+		}
 		part := p.read(out.Space())
 		if err := p.send(part); err != nil {
 			return err

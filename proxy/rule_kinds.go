@@ -9,8 +9,10 @@ import (
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
 	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/filter/limit"
 	"backhand/proxy/internal/filter/redirect"
+	"backhand/proxy/internal/filter/retry404"
 	"backhand/proxy/internal/filter/rewrite"
 )
 
@@ -77,6 +79,13 @@ var ruleKinds = []ruleKind{
 	}},
 	{"buffer", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
+	}},
+	// hold precedes retry_404, so that a request that has waited can be repeated too.
+	{"hold", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return hold.Timeout(r.Hold), r.Hold != 0
+	}},
+	{"retry_404", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+		return retry404.Enabled(r.Retry404 != nil && *r.Retry404), r.Retry404 != nil
 	}},
 	{"request_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Request(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0

@@ -37,6 +37,13 @@ type Rules struct {
 	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit
 	Buffer       Buffering
 
+	// Hold is how long a request waits while its farm has no usable member, before fallbacks and
+	// error pages apply. 0: inherit; <0: no wait.
+	Hold time.Duration
+	// Retry404 repeats a GET or HEAD that got 404 on a member of each other version, which is the
+	// label "version". nil: inherit.
+	Retry404 *bool
+
 	RequestFields, ResponseFields []Field
 	Responses                     *ResponseRules // may be nil
 

@@ -113,6 +113,12 @@ var findingKinds = []findingKind{
 		fix:     "Check the addresses in `[heartbeat]`.",
 	},
 	{
+		name: "hold",
+		meaning: "Requests are waiting for a usable member (`hold`), or in the last minute some " +
+			"expired or exceeded the limit.",
+		fix: "Start or undrain a member. See [timeouts and retries](timeouts-and-retries.md#holding-requests).",
+	},
+	{
 		name:     "hop",
 		headline: "cannot reach all peers",
 		meaning:  "Beats from a node arrive, but requests cannot be forwarded to it.",
@@ -210,6 +216,11 @@ var findingKinds = []findingKind{
 		name:    "reload",
 		meaning: "The last reload failed. The previous configuration is still in use.",
 		fix:     "Run `backhand check`, correct the file and reload.",
+	},
+	{
+		name:    "retry_404",
+		meaning: "In the last minute, the rate limit of `retry_404` kept requests from being repeated.",
+		fix:     "Finish the deployment, or block the client that requests missing files.",
 	},
 	{
 		name: "room",

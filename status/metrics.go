@@ -25,6 +25,8 @@ type Observation struct {
 	Refusals int           // attempts that a member rejected without contacting its origin
 	Unproved int           // agent responses whose load or rejection had no valid signature
 	Hedge    string        // "won" or "lost" if the request was hedged; else empty
+	Hold     string        // result of the route's hold, such as "released"; empty if not needed
+	Retry404 string        // result of the route's retry_404, such as "found"; likewise
 	Cookies  []string      // one-word result for each routing cookie
 	Faults   []Fault       // protocol errors in members' responses
 	Path     string        // request path; needed only with Faults

@@ -36,6 +36,7 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed)
 	o := aRequest()
 	o.Empty, o.Reason, o.Hedge, o.Cookies = "503", "empty", "won", []string{"stick"}
+	o.Hold, o.Retry404 = "released", "found"
 	o.Faults = []Fault{lineEnds("www1", false)}
 	rare.Observe(o)
 

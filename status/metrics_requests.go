@@ -32,6 +32,8 @@ type requestMetrics struct {
 	refusals          *prometheus.CounterVec
 	unsignedResponses *prometheus.CounterVec
 	hedges            *prometheus.CounterVec
+	holds             *prometheus.CounterVec
+	repeats           *prometheus.CounterVec
 	cookies           *prometheus.CounterVec
 	duration          *prometheus.HistogramVec
 	timeToHeaders     *prometheus.HistogramVec
@@ -129,6 +131,12 @@ func newRequestMetrics() *requestMetrics {
 			"Hedged requests, which were also sent to a second member because the first was "+
 				"slow. The result is won if the second response was used, else lost.",
 			"route", "result"),
+		holds: counter("backhand_holds_total",
+			"Requests that found no usable member on a route with hold, by result: released, "+
+				"expired, canceled, or full if too many were waiting.", "route", "result"),
+		repeats: counter("backhand_retry_404_total",
+			"Requests that got 404 while another version could be asked, by result: found, "+
+				"missing, or limited by the rate.", "route", "result"),
 		cookies: counter("backhand_cookies_total",
 			"Routing cookies set by applications, by result: stick, stay or farm if followed, "+
 				"moved if the named member did not take the request, or the reason for ignoring the "+
@@ -146,7 +154,7 @@ func newRequestMetrics() *requestMetrics {
 }
 
 func (s *requestMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{s.requests, s.decisions, s.emptyChain, s.localResponses, s.attempts, s.refusals, s.unsignedResponses, s.hedges, s.cookies, s.duration, s.timeToHeaders}
+	return []prometheus.Collector{s.requests, s.decisions, s.emptyChain, s.localResponses, s.attempts, s.refusals, s.unsignedResponses, s.hedges, s.holds, s.repeats, s.cookies, s.duration, s.timeToHeaders}
 }
 
 // Describe implements [prometheus.Collector].
@@ -178,6 +186,12 @@ func (s *requestMetrics) observe(o Observation) {
 	}
 	if o.Hedge == "won" || o.Hedge == "lost" {
 		s.hedges.WithLabelValues(r.name, o.Hedge).Inc()
+	}
+	if o.Hold != "" {
+		s.holds.WithLabelValues(r.name, sanitize(o.Hold)).Inc()
+	}
+	if o.Retry404 != "" {
+		s.repeats.WithLabelValues(r.name, sanitize(o.Retry404)).Inc()
 	}
 	if o.Unproved > 0 {
 		r.unsignedResponses.Add(float64(o.Unproved))

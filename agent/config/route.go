@@ -438,7 +438,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404"} {
 		if s.Has(key) && r.respondsDirectly() {
 			p.Odd(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
@@ -556,7 +556,7 @@ func (p *parser) warnRedirectLoop(s *section, r Route) {
 var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
-	"compress_min_size", "forward_auth", "rewrite_location",
+	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404",
 }
 
 // readRules reads a route's access rules, limits and header edits.
@@ -580,6 +580,12 @@ func (p *parser) readRules(s *section) proxy.Rules {
 	}
 	if r.MaxBody == 0 && s.Has("max_body") {
 		r.MaxBody = -1
+	}
+	if r.Hold = s.Duration("hold", 0, 0, 5*time.Minute); r.Hold == 0 && s.Has("hold") {
+		r.Hold = -1
+	}
+	if on := s.Bool("retry_404"); s.Has("retry_404") {
+		r.Retry404 = &on
 	}
 	return r
 }

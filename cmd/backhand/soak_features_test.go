@@ -68,6 +68,8 @@ path = "/prefix"
 to = "http://h2c/"
 inherit = true
 buffer = true
+hold = "2s"
+retry_404 = true
 rewrite_location = "always"
 [[route]]
 host = "features.test"

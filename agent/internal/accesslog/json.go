@@ -19,7 +19,7 @@ type jsonFormatter struct {
 	attrs   sync.Pool // of *[numJSONAttrs]slog.Attr
 }
 
-const numJSONAttrs = 23 // excluding the time
+const numJSONAttrs = 26 // excluding the time
 
 // newJSONFormatter returns a formatter that passes lines to add. It must not block or retain them.
 func newJSONFormatter(add func(line []byte)) *jsonFormatter {
@@ -82,6 +82,9 @@ func outcomeAttrs(o *proxy.Outcome) [numJSONAttrs]slog.Attr {
 		slog.String("forward", truncate(o.Forward)),
 		slog.String("user", truncate(o.User)),
 		slog.String("id", o.ID),
+		slog.String("hold", o.Hold),
+		slog.Float64("held_ms", millis(o.Held)),
+		slog.String("retry_404", o.Retry404),
 	}
 }
 

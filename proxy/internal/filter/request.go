@@ -35,6 +35,8 @@ type Request struct {
 	Site      *Site          // available only in Admit
 	Memory    *memory.Budget // available in all phases; it may be retained
 
+	IsRerouted bool // it was admitted before, with an earlier configuration; see ErrReroute
+
 	// Context returns a context for blocking in Admit. It ends with the total timeout, or when a
 	// client that sends no body disconnects. done must be called before Admit returns.
 	Context func() (ctx context.Context, done func())
@@ -60,6 +62,7 @@ type Request struct {
 	UpstreamHost  string        // the Host for members; "": the client's
 	UpstreamPath  []byte        // nil: not rewritten
 	UpstreamQuery []byte        // with its question mark; nil: not rewritten
+	HasDispatcher bool          // see Dispatcher
 
 	response Response // here, so that passing its address does not allocate
 	idBuf    [32]byte

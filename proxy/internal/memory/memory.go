@@ -1,8 +1,8 @@
 // Package memory divides the agent's memory among the optional features.
 //
-// The shares add up to 3/16 of the memory. With the 3/8 of HTTP/2 streams (see h2.Budget), that is
-// less than the 5/8 that the garbage collector targets. The connection limit follows the measured
-// heap, so connections use the memory that the features leave.
+// The shares add up to 1/4 of the memory. With the 3/8 of HTTP/2 streams (see h2.Budget), that is
+// the 5/8 that the garbage collector targets. The connection limit follows the measured heap, so
+// connections use the memory that the features leave.
 package memory
 
 import (
@@ -17,7 +17,8 @@ const defaultTotal = 1 << 30
 type Budget struct {
 	Encoders Share // compression encoders
 	Rates    Share // the tables of rate limits
-	Replies  Share // responses of authentication services
+	Replies  Share // responses of authentication services, and stored 404 responses
+	Held     Share // requests that wait for a member
 }
 
 // NewBudget returns a budget for total bytes. See [Budget.SetTotal].
@@ -34,6 +35,7 @@ func (b *Budget) SetTotal(total int64) {
 	b.Encoders.limit.Store(total / 8)
 	b.Rates.limit.Store(total / 32)
 	b.Replies.limit.Store(total / 32)
+	b.Held.limit.Store(total / 16)
 }
 
 // Share counts the bytes that one feature holds. It never blocks: the feature must be able to do

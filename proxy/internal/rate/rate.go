@@ -41,18 +41,30 @@ func (t *Table) NewLimiter(name string, interval time.Duration, burst int) *Limi
 
 // Take counts an allowed request and returns 0. For a rejected one it returns the time to wait.
 func (l *Limiter) Take(addr netip.Addr, now time.Time) (wait time.Duration) {
-	t := l.table
-	hash := maphash.Comparable(t.seed, [2]uint64{l.id, uint64(KeyOf(addr))})
-	at := max(0, now.Sub(t.epoch))
-	s := &t.shards[hash%numShards]
-	s.Lock()
+	s, c, at := l.lockClient(addr, now)
 	defer s.Unlock()
-	c := t.findOrAdd(s, newSlotKey(hash, l.scale), at)
 	if wait = c.paidUntil - at - l.burstTolerance; wait > 0 {
 		return wait
 	}
 	c.paidUntil = max(c.paidUntil, at) + l.interval
 	return 0
+}
+
+// Refund undoes n allowed requests.
+func (l *Limiter) Refund(addr netip.Addr, now time.Time, n int) {
+	s, c, _ := l.lockClient(addr, now)
+	defer s.Unlock()
+	c.paidUntil -= time.Duration(n) * l.interval
+}
+
+// lockClient returns the client's slot, its locked shard, and now relative to the table's epoch.
+func (l *Limiter) lockClient(addr netip.Addr, now time.Time) (*shard, *slot, time.Duration) {
+	t := l.table
+	hash := maphash.Comparable(t.seed, [2]uint64{l.id, uint64(KeyOf(addr))})
+	at := max(0, now.Sub(t.epoch))
+	s := &t.shards[hash%numShards]
+	s.Lock()
+	return s, t.findOrAdd(s, newSlotKey(hash, l.scale), at), at
 }
 
 // Key identifies a client for rate limiting.

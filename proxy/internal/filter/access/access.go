@@ -97,7 +97,7 @@ type Rate struct {
 }
 
 func (l Rate) Admit(r *filter.Request) error {
-	if r.IsExplain {
+	if r.IsExplain || r.IsRerouted { // a request counts once
 		return nil
 	}
 	r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)

@@ -1,0 +1,158 @@
+package proxy
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/hop"
+)
+
+// upstream runs the dispatch phase of a request, and implements filter.Upstream. The methods for
+// waiting are in this file, and those for repeating in dispatch_repeat.go.
+type upstream struct {
+	x        *exchange
+	dispatch filter.Dispatch
+
+	// The attempts of earlier calls of Send that do not count toward Site.Tries.
+	failedDials, refusals int
+
+	next     decision        // the result of Choose
+	first    *storedResponse // nil until Repeat
+	isSticky bool            // see Responder
+}
+
+var upstreamPool = sync.Pool{New: func() any { return new(upstream) }}
+
+// forwardWithDispatchers is exchange.forward, after the prefetch, if a filter.Dispatcher applies.
+func forwardWithDispatchers(x *exchange) {
+	u := upstreamPool.Get().(*upstream)
+	d := &u.dispatch
+	u.x, d.Upstream, d.Shared = x, u, &x.h.dispatchers
+	err := u.run()
+	o, first := &x.outcome, u.first
+	o.Attempts, o.Refusals = o.Attempts+u.failedDials, o.Refusals+u.refusals
+	o.Held, o.Hold, o.Retry404 = d.Held, d.Hold, d.Retry404
+	x.h.recordDispatch(d)
+	*u = upstream{}
+	upstreamPool.Put(u)
+	switch {
+	case err != nil:
+		x.body.spooled.Close() // before the lingering close
+		x.fail(err)
+	case first != nil && first.isCurrent:
+		first.relay(x)
+	default:
+		x.relay()
+	}
+}
+
+// run runs the dispatchers, and starts over if one of them has noticed a reload.
+func (u *upstream) run() error {
+	x, d := u.x, &u.dispatch
+	for {
+		d.Route, d.Farm = x.outcome.Route, x.outcome.Farm
+		if err := d.Run(x.rules); err != filter.ErrReroute {
+			return err
+		}
+		if err := u.reroute(); err != nil {
+			return err
+		}
+	}
+}
+
+// reroute routes and admits the request again. The access rules must run again too, because the
+// new route may lead to another farm or path.
+func (u *upstream) reroute() error {
+	x := u.x
+	x.rules.RemoveHeaders(x.rules.Reserved)
+	x.rules.Release()
+	x.h.memory.Replies.Release(x.replyMemory)
+	x.rules, x.route, x.routingCookies, x.replyMemory, x.cachedClassKey = nil, nil, nil, 0, 0
+	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = "", nil, nil
+	x.routeLimits, x.buffersRequest, x.buffersResponse = hop.RouteLimits{}, false, false
+	x.outcome.Route, x.outcome.Farm, x.isRerouted = "", "", true
+	x.site = x.h.site.Load()
+	x.listener = x.site.listener(x.connInfo.listener)
+	err := x.dispatch()
+	x.site = x.site.routed
+	if limit := x.maxBody(); err == nil && limit > 0 && max(x.req.Length, x.body.bytesRead) > limit {
+		return failure.New(failure.BodyTooLarge, nil)
+	}
+	if x.isLocal { // the status page has moved to this path, but the body may have been read
+		x.isLocal = false
+		return failure.New(failure.NoRoute, err)
+	}
+	return err
+}
+
+func (u *upstream) Send() error {
+	x, d := u.x, &u.dispatch
+	x.waiting.canWait, x.waiting.hasWaited = d.CanWait, !d.HeldSince.IsZero()
+	x.outcome.Held = d.Held
+	err := x.tryMembers()
+	x.waiting.canWait = false
+	if err == filter.ErrUnavailable {
+		u.forgetAttempts()
+	}
+	return err
+}
+
+// forgetAttempts lets the next Send use all members again. Attempts that reached a member still
+// count toward Site.Tries.
+func (u *upstream) forgetAttempts() {
+	x, o := u.x, &u.x.outcome
+	u.failedDials, o.Attempts = u.failedDials+x.unreached.failedDials, o.Attempts-x.unreached.failedDials
+	u.refusals, o.Refusals = u.refusals+o.Refusals, 0
+	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
+	x.tried, x.triedOrigins, x.busyMembers, x.unreached = nil, nil, nil, unreachedMembers{}
+	x.chosen, x.memberCrashed = decision{}, false
+	if x.holdsRetryBudget {
+		x.holdsRetryBudget = false
+		x.h.retriesInFlight.Add(-1)
+	}
+}
+
+func (u *upstream) Now() time.Time   { return u.x.updateNow() }
+func (u *upstream) IsReloaded() bool { return u.x.site != u.x.h.site.Load().routed }
+
+// waitingRequestSize estimates the stacks, buffers and state of a request without headers and body.
+const waitingRequestSize = 16 << 10
+
+func (u *upstream) Size() int64 {
+	size := waitingRequestSize + len(u.x.req.Target)
+	if b := u.x.body.buf; b != nil {
+		size += b.Len() + len(b.Space())
+	}
+	for i := range u.x.req.Fields {
+		size += len(u.x.req.Fields[i].Name) + len(u.x.req.Fields[i].Value)
+	}
+	return int64(size)
+}
+
+func (u *upstream) Wait(wait func(context.Context)) error {
+	x, t := u.x, &u.x.timeouts
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if !t.totalDeadline.IsZero() {
+		ctx, cancel = context.WithDeadline(ctx, t.totalDeadline)
+		defer cancel()
+	}
+	t.waker.setTarget(nil, cancel)
+	defer t.waker.setTarget(nil, nil)
+	if x.watchClient(); !t.clientGone.Load() {
+		wait(ctx)
+	}
+	x.stopWatching()
+	// Each wait restarts the watch, and with it the grace period of a half-closed client.
+	now := x.updateNow()
+	switch {
+	case t.clientGone.Load(), t.clientEOF.Load() && now.Sub(x.outcome.Start) >= halfCloseGrace:
+		return failure.New(failure.ClientGone, nil)
+	case x.totalTimeoutPassed(now):
+		return failure.New(failure.TotalTimeout, filter.ErrUnavailable)
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package proxy
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/hold"
+	"backhand/proxy/internal/filter/retry404"
+	"backhand/proxy/internal/waitqueue"
+)
+
+// initDispatchers sets up the state that dispatchers share. Waiting requests may occupy only half
+// of the client connections, so that other farms stay reachable.
+func (h *Handler) initDispatchers() {
+	d := &h.dispatchers
+	d.ClientRepeats, d.AllRepeats = retry404.NewLimiters(h.rates)
+	d.Queues = waitqueue.NewSet(&h.memory.Held, func() int {
+		if room := h.connLimiter.limits.Load(); room != nil {
+			return room.Most(h.InFlight()) / 2
+		}
+		return math.MaxInt
+	})
+}
+
+// Held returns how many of the requests in flight are waiting for a member; see [Rules.Hold].
+func (h *Handler) Held() int { return h.dispatchers.Queues.Waiting() }
+
+// StopHolding ends [Rules.Hold] for all current and future requests, as if its time had run out.
+func (h *Handler) StopHolding() { h.dispatchers.Queues.Close() }
+
+// dispatchFindingDuration is how long a finding outlasts the last request that it describes.
+const dispatchFindingDuration = time.Minute
+
+// dispatchProblem is a way in which a dispatcher can fail to protect a request.
+type dispatchProblem struct{ kind, text, remedy string }
+
+var (
+	holdExpired = dispatchProblem{
+		findingHold, "held requests expired before a member was usable",
+		"start or undrain a member, or raise hold",
+	}
+	holdFull = dispatchProblem{
+		findingHold, "requests were not held, because too many were waiting",
+		"start or undrain a member, or raise the memory and file limits",
+	}
+	repeatsLimited = dispatchProblem{
+		findingRetry404, "requests that got 404 were not repeated, because of the rate limit",
+		"finish the deployment, or block the client that requests missing files",
+	}
+)
+
+// dispatchProblems counts the recent problems of each farm. The zero value is ready to use.
+type dispatchProblems struct {
+	mu     sync.Mutex
+	recent []farmProblem
+}
+
+type farmProblem struct {
+	*dispatchProblem
+	farm        string
+	requests    int
+	since, last time.Time
+}
+
+// recordDispatch logs the results of a request's dispatchers, and starts or extends findings.
+func (h *Handler) recordDispatch(d *filter.Dispatch) {
+	switch d.Hold {
+	case hold.Released:
+		h.logLimited(slog.LevelInfo, "released a held request", "farm", d.Farm, "route", d.Route, "held", d.Held)
+	case hold.Expired:
+		h.recordDispatchProblem(&holdExpired, d)
+	case hold.Full:
+		h.recordDispatchProblem(&holdFull, d)
+	}
+	if d.Retry404 == retry404.Limited {
+		h.recordDispatchProblem(&repeatsLimited, d)
+	}
+}
+
+func (h *Handler) recordDispatchProblem(p *dispatchProblem, d *filter.Dispatch) {
+	h.logLimited(slog.LevelWarn, p.text, "farm", d.Farm, "route", d.Route)
+	s, now := &h.dispatchProblems, h.cfg.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropOld(now)
+	i := slices.IndexFunc(s.recent, func(f farmProblem) bool { return f.dispatchProblem == p && f.farm == d.Farm })
+	if i < 0 {
+		i, s.recent = len(s.recent), append(s.recent, farmProblem{dispatchProblem: p, farm: d.Farm, since: now})
+	}
+	s.recent[i].requests++
+	s.recent[i].last = now
+}
+
+func (s *dispatchProblems) dropOld(now time.Time) {
+	s.recent = slices.DeleteFunc(s.recent, func(f farmProblem) bool { return now.Sub(f.last) >= dispatchFindingDuration })
+}
+
+// dispatchFindings reports the waiting requests and the recent problems.
+func (h *Handler) dispatchFindings(now time.Time) (out []Finding) {
+	backlogs := h.dispatchers.Queues.Backlogs()
+	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
+		problem := fmt.Sprintf("farm %q: requests are held until a member is usable (%d now)", farm, backlogs[farm].Requests)
+		out = append(out, newFinding(findingHold, problem, "start or undrain a member", backlogs[farm].Since))
+	}
+	s := &h.dispatchProblems
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropOld(now)
+	for _, f := range s.recent {
+		out = append(out, newFinding(f.kind, fmt.Sprintf("farm %q: %s (%d so far)", f.farm, f.text, f.requests), f.remedy, f.since))
+	}
+	return out
+}

@@ -1,0 +1,78 @@
+// Package hold has the filter for hold, which keeps requests waiting while their farm has no usable
+// member.
+package hold
+
+import (
+	"context"
+	"time"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/waitqueue"
+)
+
+// The values of Dispatch.Hold.
+const (
+	Released = "released" // the farm had a usable member in time
+	Expired  = "expired"  // the time ran out, or the agent is shutting down
+	Full     = "full"     // too many requests were waiting
+	Canceled = "canceled" // the client disconnected, or the total timeout passed
+)
+
+// Timeout is the longest wait. A negative value overrides the setting of a broader route.
+type Timeout time.Duration
+
+func (t Timeout) Explain(e *filter.Explanation) {
+	if e.Forwarded {
+		e.Add(max(time.Duration(t), 0).String())
+	}
+}
+
+func (t Timeout) Admit(r *filter.Request) error {
+	r.HasDispatcher = r.HasDispatcher || t > 0
+	return nil
+}
+
+func (t Timeout) Dispatch(r *filter.Request, d *filter.Dispatch) error {
+	d.CanWait = t > 0
+	if err := d.Next(); err != filter.ErrUnavailable {
+		return err
+	}
+	if err := t.retry(r, d); err != filter.ErrUnavailable {
+		return err
+	}
+	d.CanWait = false // the last attempt ends in a fallback or an error, as without this rule
+	return d.Next()
+}
+
+// retry sends the request whenever its queue releases it. The request itself is the probe, because
+// health checks notice neither a short outage nor its end in time.
+func (t Timeout) retry(r *filter.Request, d *filter.Dispatch) error {
+	ticket := d.Queues.Join(waitqueue.Key{Route: d.Route, Farm: d.Farm}, r.Time, d.Size())
+	if ticket == nil {
+		d.Hold = Full
+		return filter.ErrUnavailable
+	}
+	defer ticket.Leave()
+	if d.HeldSince.IsZero() {
+		d.HeldSince = d.Now()
+	}
+	deadline := d.HeldSince.Add(time.Duration(t))
+	for {
+		isReleased := false
+		err := d.Wait(func(ctx context.Context) { isReleased = ticket.Wait(ctx, deadline.Sub(d.Now())) })
+		d.Held, d.Hold = d.Now().Sub(d.HeldSince), Released
+		switch {
+		case err != nil:
+			d.Hold = Canceled
+			return err
+		case d.IsReloaded():
+			return filter.ErrReroute
+		case !isReleased:
+			d.Hold = Expired
+			return filter.ErrUnavailable
+		}
+		if err := d.Next(); err != filter.ErrUnavailable {
+			return err
+		}
+	}
+}

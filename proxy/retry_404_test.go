@@ -1,0 +1,203 @@
+package proxy
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/candidacy"
+	"backhand/gossip/node"
+)
+
+// versionFarm is a front with retry_404 and its members m0, m1 and so on, which it tries in order.
+type versionFarm struct {
+	mu      sync.Mutex
+	asked   []string
+	origins []*Origin
+}
+
+var memberKinds = []string{"static", "agent", "announce"}
+
+// newVersionFarm starts a member for each word of spec, "VERSION:RESPONSE[:draining]". The version
+// "-" means no label. A response is a status, "refuses", "closes", or "big" for a 404 of 2 MiB.
+func newVersionFarm(l *lab, kind, spec string) *versionFarm {
+	f, order := new(versionFarm), "order"
+	for i, word := range strings.Fields(spec) {
+		parts, name := strings.Split(word, ":"), fmt.Sprint("m", i)
+		order += " " + name
+		var labels []node.Label
+		if parts[0] != "-" {
+			labels = []node.Label{{Key: "version", Value: parts[0]}}
+		}
+		addr := fmt.Sprintf("10.0.0.%d:8000", 100+i)
+		if parts[1] != "refuses" {
+			l.serve(addr, f.handler(name, parts[1]))
+		}
+		f.origins = append(f.origins, origin("web", addr))
+		if kind == "static" {
+			l.addPhysical("web", name, "http://"+addr)
+			l.phys[i].Labels, l.phys[i].Standing.Drain = labels, len(parts) > 2
+			continue
+		}
+		if kind == "agent" {
+			addr = strings.TrimSuffix(addr, "00")
+		}
+		n := l.addNode(name, addr, "web")
+		if n.Labels, n.Direct = labels, kind == "announce"; len(parts) > 2 {
+			n.State = node.Draining
+		}
+	}
+	l.addNode("front", frontAddr)
+	for i, o := range f.origins {
+		if kind == "agent" {
+			l.agent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Site{Origins: []*Origin{o}})
+		}
+	}
+	route := Route{Farm: "web", Chain: l.chain(order)}
+	route.Retry404 = new(true)
+	l.agent("front", frontAddr, &Site{Routes: l.routes(route)})
+	return f
+}
+
+func (f *versionFarm) handler(name, response string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		f.mu.Lock()
+		f.asked = append(f.asked, name)
+		f.mu.Unlock()
+		status, body := http.StatusNotFound, name
+		switch response {
+		case "closes":
+			panic(http.ErrAbortHandler)
+		case "big":
+			body = strings.Repeat("x", 2<<20)
+		default:
+			_, _ = fmt.Sscan(response, &status)
+		}
+		w.Header().Set("Set-Cookie", "app="+name)
+		w.WriteHeader(status)
+		fmt.Fprint(w, body)
+	}
+}
+
+func TestRetry404(t *testing.T) {
+	for _, tt := range []struct{ name, method, spec, want, asked, result string }{
+		{"other version", "GET", "1:404 1:200 2:200", "200 m2", "m0 m2", "found"},
+		{"HEAD", "HEAD", "1:404 2:200", "200 ", "m0 m1", "found"},
+		{"HEAD of a missing file", "HEAD", "1:404 2:404", "404 ", "m0 m1", "missing"},
+		{"DELETE", "DELETE", "1:404 2:200", "404 m0", "m0", ""},
+		{"one version", "GET", "1:404 1:200", "404 m0", "m0", ""},
+		{"no labels", "GET", "-:404 -:200", "404 m0", "m0", ""},
+		{"from no label", "GET", "-:404 -:200 2:200", "200 m2", "m0 m2", "found"},
+		{"to no label", "GET", "2:404 -:200", "200 m1", "m0 m1", "found"},
+		{"once per version", "GET", "1:404 2:404 2:200 3:404 4:404", "404 m0", "m0 m1 m3 m4", "missing"},
+		{"more versions than tries", "GET", "1:404 2:404 3:404 4:404 5:200", "200 m4", "m0 m1 m2 m3 m4", "found"},
+		{"draining is last", "GET", "1:404 2:200:draining 3:404", "200 m1", "m0 m2 m1", "found"},
+		{"draining is not needed", "GET", "1:404 2:200:draining 2:200", "200 m2", "m0 m2", "found"},
+		{"refused", "GET", "1:404 2:refuses", "404 m0", "m0", "missing"},
+		{"refused by one of a version", "GET", "1:404 2:refuses 2:200", "200 m2", "m0 m2", "found"},
+		{"closed", "GET", "1:404 2:closes", "404 m0", "m0 m1", "missing"},
+		{"server error", "GET", "1:404 2:500", "404 m0", "m0 m1", "missing"},
+		{"long page", "GET", "1:big 2:200", "200 m1", "m0 m1", "found"},
+		{"long page is lost", "GET", "1:big 2:404", "404 ", "m0 m1", "missing"},
+		{
+			"limit", "GET", "0:404 1:404 2:404 3:404 4:404 5:404 6:404 7:404 8:404 9:200", "404 m0",
+			"m0 m1 m2 m3 m4 m5 m6 m7 m8", "missing",
+		},
+	} {
+		for _, kind := range memberKinds {
+			inLab(t, func(t *testing.T, l *lab) {
+				f := newVersionFarm(l, kind, tt.spec)
+				res, o := l.send(request(tt.method, "/app.js")), l.outcome()
+				got, asked := fmt.Sprint(res.StatusCode, " ", res.body), strings.Join(f.asked, " ")
+				if got != tt.want || asked != tt.asked || o.Retry404 != tt.result || o.Err != nil {
+					t.Errorf("%s, %s: %.20q from %q, result %q, error %v; want %q from %q, result %q",
+						tt.name, kind, got, asked, o.Retry404, o.Err, tt.want, tt.asked, tt.result)
+				}
+				if cookie := res.Header.Get("Set-Cookie"); cookie != "app="+o.Member.Name {
+					t.Errorf("%s, %s: cookie %q from %s", tt.name, kind, cookie, o.Member.Name)
+				}
+				for i := range f.origins {
+					if n := l.liveOf("web", fmt.Sprint("m", i)).Outstanding(); n != 0 {
+						t.Errorf("%s, %s: m%d has %d requests in flight", tt.name, kind, i, n)
+					}
+				}
+				if n := l.handler["front"].memory.Replies.Used(); n != 0 {
+					t.Errorf("%s, %s: %d bytes are still reserved", tt.name, kind, n)
+				}
+			})
+		}
+	}
+}
+
+func TestRetry404CountsOnlyWithOneVersion(t *testing.T) {
+	for spec, counts := range map[string]bool{"1:404 2:404": false, "1:404 2:200": false, "1:404 1:200": true} {
+		for _, kind := range []string{"static", "agent"} {
+			inLab(t, func(t *testing.T, l *lab) {
+				f := newVersionFarm(l, kind, spec)
+				for range 5 {
+					l.get("/app.js")
+				}
+				l.outcome()
+				for i, m := range l.snapshot("front").Farm("web").Members {
+					var own node.Service
+					f.origins[i].Meter.Read(&own, time.Now())
+					want := counts && i == 0
+					if m.StatusMix().Rejected > 0 != want || kind == "agent" && own.Mix.Rejected > 0 != want {
+						t.Errorf("%s, %s, %s: the front has %+v and the member %+v", spec, kind, m.Name, m.StatusMix(), own.Mix)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestRetry404KeepsStickySession(t *testing.T) {
+	for spec, want := range map[string]string{"200": "200 m1 []", "302": "404 m0 [app=m0]", "404": "404 m0 [app=m0]"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			newVersionFarm(l, "agent", "1:404 2:"+spec)
+			chain, errs := candidacy.Builtin().Parse([]string{"bySession", "byHostname m0", "addSession"})
+			sticky, _ := candidacy.Builtin().Parse([]string{"bySession", "byRandom", "addSession"})
+			if errs != nil {
+				t.Fatal(errs)
+			}
+			l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
+			cookies := l.get("/").Cookies()
+			session := cookies[len(cookies)-1]
+			l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: sticky, Rules: Rules{Retry404: new(true)}})})
+			res := l.get("/app.js", "Cookie: "+session.Name+"="+session.Value)
+			if got := fmt.Sprint(res.StatusCode, " ", res.body, " ", res.Header["Set-Cookie"]); got != want {
+				t.Errorf("repeat with status %s: got %q, want %q", spec, got, want)
+			}
+		})
+	}
+}
+
+func TestRetry404LimitsFutileRepeats(t *testing.T) {
+	for spec, want := range map[string]string{"1:404 2:404": "limited", "1:404 2:200": "found"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			newVersionFarm(l, "static", spec)
+			h := l.handler["front"]
+			h.dispatchers.ClientRepeats = h.rates.NewLimiter("test", time.Hour, 2)
+			for range 3 {
+				l.get("/app.js")
+			}
+			hasFinding := slices.ContainsFunc(h.Findings(), func(f Finding) bool { return f.Kind == "retry_404" })
+			if got := l.outcome().Retry404; got != want || hasFinding != (want == "limited") {
+				t.Errorf("%s: result %q, finding %v; want %q", spec, got, hasFinding, want)
+			}
+			if l.sendTo(frontAddr, "192.0.2.8", request("GET", "/app.js")); l.outcome().Retry404 == "limited" {
+				t.Errorf("%s: another client is limited too", spec)
+			}
+			h.dispatchers.AllRepeats = h.rates.NewLimiter("test", time.Hour, 1)
+			l.sendTo(frontAddr, "192.0.2.8", request("GET", "/app.js"))
+			l.outcome()
+			if res := l.sendTo(frontAddr, "192.0.2.9", request("GET", "/app.js")); res.StatusCode != 404 || l.outcome().Retry404 != "limited" {
+				t.Errorf("%s: status %d, result %q at the overall limit", spec, res.StatusCode, l.outcome().Retry404)
+			}
+		})
+	}
+}
