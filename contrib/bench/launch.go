@@ -14,6 +14,9 @@ import (
 // exit with the benchmark. Its arguments are CORE, CGROUP (or "") and the command.
 const launchCommand = "launch"
 
+// anyCore leaves a program on the cores that the benchmark may use.
+const anyCore = -1
+
 func launch(args []string) error {
 	if len(args) < 3 {
 		return fmt.Errorf("%s: want a core, a cgroup and a command", launchCommand)
@@ -23,8 +26,10 @@ func launch(args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := pinThread(0, core); err != nil {
-		return err
+	if core != anyCore {
+		if err := pinThread(0, core); err != nil {
+			return err
+		}
 	}
 	if group := args[1]; group != "" {
 		if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(os.Getpid())), 0); err != nil {

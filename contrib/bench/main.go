@@ -27,13 +27,14 @@ func main() {
 // errBadResponses means that the benchmark itself worked, but backhand misbehaved.
 var errBadResponses = errors.New("backhand returned bad responses")
 
-// run returns the exit code: 1 if backhand returned a bad response, 2 if the run failed.
+// run returns the exit code: 1 if backhand returned a bad response or exceeded its budget, and 2 if
+// the run failed.
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	err := dispatch(ctx, args, out, progress)
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 		return 0
-	case errors.Is(err, errBadResponses):
+	case errors.Is(err, errBadResponses) || errors.Is(err, errOverBudget):
 		fmt.Fprintln(progress, "bench:", err)
 		return 1
 	}
@@ -48,6 +49,8 @@ func dispatch(ctx context.Context, args []string, out, progress io.Writer) error
 			return launch(args[1:])
 		case generatorCommand:
 			return runGenerator(args[1:])
+		case instructionsCommand:
+			return runInstructions(ctx, args[1:], out, progress)
 		}
 	}
 	opt, file, err := parseFlags(args, progress)
@@ -76,9 +79,18 @@ func (b *bench) finish(failed error, file string, out io.Writer, args []string) 
 	return failed
 }
 
+// parseOnlyFlags parses args, and rejects arguments that are not flags.
+func parseOnlyFlags(f *flag.FlagSet, args []string, progress io.Writer) error {
+	f.SetOutput(progress)
+	err := f.Parse(args)
+	if err == nil && f.NArg() > 0 {
+		err = fmt.Errorf("unexpected arguments %q", f.Args())
+	}
+	return err
+}
+
 func parseFlags(args []string, progress io.Writer) (opt options, file string, err error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.SetOutput(progress)
 	rows := f.String("rows", joinNames(allRows()), "farm layouts to measure")
 	tests := f.String("tests", joinNames(allTests()), "loads to run")
 	against := f.String("against", "haproxy", "proxies to compare with, from "+joinNames(allOtherProxies())+"; empty for none")
@@ -87,7 +99,7 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	f.IntVar(&opt.reps, "reps", 9, "repetitions, 1 to 100")
 	f.StringVar(&opt.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
 	f.StringVar(&file, "json", "", "write every sample to this file")
-	if err := f.Parse(args); err != nil {
+	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return opt, "", err
 	}
 	var errs [3]error
@@ -118,9 +130,6 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	}
 	if opt.useProcStat = *cpu == "proc"; !opt.useProcStat && *cpu != "auto" {
 		err = errors.Join(err, fmt.Errorf("-cpu is %q: want auto or proc", *cpu))
-	}
-	if f.NArg() > 0 {
-		err = errors.Join(err, fmt.Errorf("unexpected arguments %q", f.Args()))
 	}
 	return opt, file, err
 }

@@ -75,6 +75,7 @@ type templateData struct {
 	Addrs      []string // origin only
 
 	ExtraRoutes []string // backhand only
+	RareTimers  bool     // the same
 
 	Cluster, Group, MemberAddr string // two-hop rows only
 	KeyFile                    string // the same; "" disables keys
@@ -99,6 +100,7 @@ type subject struct {
 	name          string
 	addr          netip.AddrPort
 	tls           bool
+	slow          bool // runs under callgrind
 	commands      []command
 	countLogLines func() int // nil without an access log
 	clearLog      func()

@@ -61,7 +61,11 @@ func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if err := s.waitReady(ctx); err != nil {
+	timeout := readyTimeout
+	if sub.slow {
+		timeout = slowTimeout
+	}
+	if err := s.waitReady(ctx, timeout); err != nil {
 		s.stop()
 		return nil, err
 	}
@@ -104,9 +108,9 @@ func (s *server) checkRunning() error {
 	return nil
 }
 
-func (s *server) waitReady(ctx context.Context) error {
+func (s *server) waitReady(ctx context.Context, timeout time.Duration) error {
 	lastErr := errors.New("no request sent")
-	for end := time.Now().Add(readyTimeout); time.Now().Before(end); {
+	for end := time.Now().Add(timeout); time.Now().Before(end); {
 		if err := s.checkRunning(); err != nil {
 			return err
 		}
@@ -121,7 +125,7 @@ func (s *server) waitReady(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s did not serve /1k at %v within %v: %w: %s", s.name, s.addr, readyTimeout, lastErr, s.outputTail())
+	return fmt.Errorf("%s did not serve /1k at %v within %v: %w: %s", s.name, s.addr, timeout, lastErr, s.outputTail())
 }
 
 func (s *server) outputTail() string {
@@ -157,6 +161,14 @@ func (s *server) stop() (graceful bool) {
 		<-c.exited
 	}
 	return graceful
+}
+
+// kill ends the server without a graceful shutdown.
+func (s *server) kill() {
+	for _, c := range s.children {
+		_ = c.cmd.Process.Kill()
+	}
+	s.stop()
 }
 
 // liveProcesses adds the server's current processes to known and returns those still running.

@@ -12,13 +12,14 @@ type row struct {
 	key          string
 	description  string
 	useLargeFarm bool     // 100 members instead of 4
-	chain        []string // backhand's chain; other proxies use round robin
+	chain        []string // backhand's chain, or nil for the default; other proxies use round robin
 	accessLog    bool
 	twoHops      bool   // front, member agent, origin; backhand only
 	tls          bool   // clients connect over TLS
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
+	rareTimers   bool   // beats are rare and idle connections stay open, for counting instructions
 }
 
 // oneHopRow is the baseline for the two-hop row.

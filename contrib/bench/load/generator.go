@@ -43,7 +43,7 @@ func newGenerator(s Spec) (*generator, error) {
 		return nil, fmt.Errorf("epoll: %w", err)
 	}
 	g := &generator{
-		spec: s, request: s.request(), startTime: time.Now(), end: int64(s.Duration), epollFD: ep,
+		spec: s, request: s.Request(), startTime: time.Now(), end: int64(s.Duration), epollFD: ep,
 		conns: make([]conn, s.Conns), discardBuf: make([]byte, discardBufSize), latencies: make([]uint32, 0, 1<<18),
 	}
 	heads := make([]byte, s.Conns*maxHeaderSize)

@@ -88,8 +88,8 @@ func (s Spec) validate() error {
 	return nil
 }
 
-// request returns a browser-like HTTP/1.1 request.
-func (s Spec) request() []byte {
+// Request returns a browser-like HTTP/1.1 request.
+func (s Spec) Request() []byte {
 	method, headers := "GET", ""
 	if s.PostBytes > 0 {
 		method = "POST"
