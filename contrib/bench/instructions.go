@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -94,7 +95,7 @@ func (b *bench) countInstructions(ctx context.Context, r row, roles ...string) (
 		// The toggle excludes the runtime's monitor thread, whose work depends on elapsed time.
 		c.argv = append([]string{
 			"valgrind", "-q", "--tool=callgrind", vgdbPrefix, "--callgrind-out-file=" + filepath.Join(b.dir, role),
-			"--toggle-collect=runtime.sysmon", "--collect-atstart=yes",
+			"--toggle-collect=runtime.sysmon", "--collect-atstart=yes", "--compress-pos=no",
 		}, c.argv...)
 		// Callgrind cannot follow Go's preemption signals.
 		c.env = []string{"GOGC=off", "GODEBUG=asyncpreemptoff=1"}
@@ -174,6 +175,10 @@ func findNumber(text, key string) (int, error) {
 	return 0, fmt.Errorf("no line with %q and a positive number", key)
 }
 
+// unfinishedCall matches a call that began before the window. callgrind_annotate would report its
+// inclusive cost as the caller's own.
+var unfinishedCall = regexp.MustCompile(`(?m)^calls=0 .*\n.*\n`)
+
 func keepCallgrindFiles(counts []instructionCount, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -183,6 +188,7 @@ func keepCallgrindFiles(counts []instructionCount, dir string) error {
 		if err != nil {
 			return err
 		}
+		text = unfinishedCall.ReplaceAll(text, nil)
 		if err := os.WriteFile(filepath.Join(dir, "callgrind."+c.role), text, 0o644); err != nil {
 			return err
 		}
