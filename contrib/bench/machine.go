@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -128,7 +129,9 @@ type portAllocator struct{ next int }
 const firstPort, lastPort = 18101, 28100
 
 func (p *portAllocator) allocate() (int, error) {
-	p.next = max(p.next, firstPort)
+	if p.next == 0 { // start at random, because ports are bound later and another run may want them
+		p.next = firstPort + rand.IntN(lastPort-firstPort-1000)
+	}
 	for ; p.next < lastPort; p.next++ {
 		// Listening on the wildcard address fails if the port is in use on any address.
 		ln, err := net.Listen("tcp4", fmt.Sprintf("0.0.0.0:%d", p.next))
