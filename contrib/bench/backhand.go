@@ -59,7 +59,7 @@ func (b *bench) backhandSubject(r row) (subject, error) {
 	}
 	s := subject{name: backhandName, addr: addr, tls: r.tls}
 	names := []string{"backhand.toml"}
-	v.ExtraRoutes, v.RareTimers = r.extraRoutes(), r.rareTimers
+	v.ExtraRoutes = r.extraRoutes()
 	if r.twoHops {
 		if err := b.configureTwoHops(&v); err != nil {
 			return subject{}, err

@@ -62,6 +62,11 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 	if err := b.startOrigin(ctx); err != nil {
 		return err
 	}
+	original := b.binary
+	b.binary = filepath.Join(b.dir, "counted")
+	if err := copyWithCPUClock(original, b.binary, b.origin.sessionLeaders[0]); err != nil {
+		return err
+	}
 	one, err := b.countInstructions(ctx, row{key: "one"}, "agent")
 	if err != nil {
 		return err
@@ -83,7 +88,6 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 // countInstructions runs the agents of a row under callgrind. The roles name them, in the order of
 // the row's commands.
 func (b *bench) countInstructions(ctx context.Context, r row, roles ...string) ([]instructionCount, error) {
-	r.rareTimers = true
 	sub, err := b.backhandSubject(r)
 	if err != nil {
 		return nil, err
@@ -100,7 +104,7 @@ func (b *bench) countInstructions(ctx context.Context, r row, roles ...string) (
 		// Callgrind cannot follow Go's preemption signals.
 		c.env = []string{"GOGC=off", "GODEBUG=asyncpreemptoff=1"}
 	}
-	srv, err := b.startServer(ctx, sub, b.proxyCore)
+	srv, err := b.startWithRunningClock(ctx, sub)
 	if err != nil {
 		return nil, err
 	}

@@ -157,7 +157,7 @@ func waitForThreads(ctx context.Context, pid int, states string) error {
 			return fmt.Errorf("process %d exited", pid)
 		case strings.Trim(string(found), rest[:1]) == "":
 			rest = rest[1:]
-		case sleepOrStop(time.Millisecond, ctx.Done()):
+		case sleepOrStop(2*time.Millisecond, ctx.Done()):
 			rest = states
 		default:
 			return fmt.Errorf("the threads of process %d are in the states %s: %w", pid, found, ctx.Err())

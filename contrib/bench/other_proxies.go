@@ -75,7 +75,6 @@ type templateData struct {
 	Addrs      []string // origin only
 
 	ExtraRoutes []string // backhand only
-	RareTimers  bool     // the same
 
 	Cluster, Group, MemberAddr string // two-hop rows only
 	KeyFile                    string // the same; "" disables keys

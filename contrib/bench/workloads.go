@@ -19,7 +19,6 @@ type row struct {
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
-	rareTimers   bool   // beats are rare and idle connections stay open, for counting instructions
 }
 
 // oneHopRow is the baseline for the two-hop row.
