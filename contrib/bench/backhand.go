@@ -12,11 +12,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// backhandName identifies backhand in samples and reports.
-const backhandName = "backhand"
+// These identify the measured binary and the binary of -compare in samples and reports.
+const (
+	backhandName = "backhand"
+	comparedName = "other-backhand"
+)
 
 // findRepoRoot returns the root of the backhand repository that contains the working directory.
 func findRepoRoot() (string, error) {
@@ -37,8 +41,8 @@ func findRepoRoot() (string, error) {
 }
 
 // buildBackhand builds the binary from the repository at root and returns its commit.
-func buildBackhand(ctx context.Context, root, to string, progress io.Writer) (commit string, err error) {
-	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", to, "./cmd/backhand")
+func buildBackhand(ctx context.Context, root, to string, progress io.Writer, flags []string) (commit string, err error) {
+	c := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-buildvcs=false", "-o", to}, flags, []string{"./cmd/backhand"})...)
 	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {
@@ -51,18 +55,40 @@ func buildBackhand(ctx context.Context, root, to string, progress io.Writer) (co
 	return strings.TrimSpace(string(out)), nil
 }
 
+// backhandSubjects returns the measured binary in a row, followed by the same binary in the row's
+// baseline and the binary of -compare, if there are any.
+func (b *bench) backhandSubjects(r row) (subjects []subject, err error) {
+	add := func(r row, name, binary string) {
+		s, e := b.backhandSubject(r, name, binary)
+		subjects, err = append(subjects, s), errors.Join(err, e)
+	}
+	add(r, backhandName, b.binary)
+	for _, base := range append(allRows(), routeRows()...) {
+		if base.key == r.baseline {
+			add(base, base.key, b.binary)
+		}
+	}
+	if b.opt.compare != "" {
+		add(r, comparedName, b.opt.compare)
+	}
+	return subjects, err
+}
+
 // backhandSubject writes backhand's configuration for a row.
-func (b *bench) backhandSubject(r row) (subject, error) {
-	v, addr, err := b.baseTemplateData(r, backhandName)
+func (b *bench) backhandSubject(r row, name, binary string) (subject, error) {
+	v, addr, err := b.baseTemplateData(r, name)
 	if err != nil {
 		return subject{}, err
 	}
-	s := subject{name: backhandName, addr: addr, tls: r.tls}
+	s := subject{name: name, addr: addr, tls: r.tls, threads: r.threads, clustered: r.member != ""}
 	names := []string{"backhand.toml"}
 	v.ExtraRoutes = r.extraRoutes()
-	if r.twoHops {
+	if s.clustered {
 		if err := b.configureTwoHops(&v); err != nil {
 			return subject{}, err
+		}
+		if r.member == "announce" {
+			v.MemberAddr, v.Announce = v.Members[0], true
 		}
 		if r.keys {
 			v.KeyFile = filepath.Join(v.Run, "keys")
@@ -83,7 +109,10 @@ func (b *bench) backhandSubject(r row) (subject, error) {
 		if err != nil {
 			return subject{}, err
 		}
-		s.commands = append(s.commands, command{argv: []string{b.binary, "run", "--config", file}})
+		s.commands = append(s.commands, command{argv: []string{binary, "run", "--config", file}})
+	}
+	if s.clustered {
+		s.commands[0].argv[1] = r.member
 	}
 	return s, nil
 }

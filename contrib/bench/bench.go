@@ -17,9 +17,12 @@ type options struct {
 	rows        []row
 	tests       []test
 	against     []otherProxy
-	reps        int
+	reps        int           // the least number of repetitions
+	precision   float64       // if not 0, repeat until each interval is within this fraction of its median
+	limit       time.Duration // when to give up on precision, for each row and test
 	duration    time.Duration // length of one measurement
 	binary      string        // path of backhand; "" builds it
+	compare     string        // path of another backhand binary, or ""
 	useProcStat bool          // read CPU time from /proc even if a cgroup is available
 }
 
@@ -37,15 +40,14 @@ type bench struct {
 	dir        string // temporary directory for generated files
 	logDir     string // directory for access logs
 
-	binary string
-	commit string
-	cores  []int // cores that this process may use
-	// loadCore runs the generator, the origin and this program.
-	proxyCore, loadCore  int
+	binary               string
+	commit               string
+	cores                []int // cores that this process may use
+	loadCores            []int // run the generator, the origin and this program
 	cpuacctDir           string
 	warmup               time.Duration
 	ports                portAllocator
-	syslog               *syslog
+	syslogs              []*syslog
 	originCommand        func(*bench) (command, error)
 	origin               *server
 	smallFarm, largeFarm []string // addresses of the origin
@@ -66,8 +68,8 @@ func newBench(opt options, progress io.Writer) (b *bench, err error) {
 	if b.cores, err = allowedCores(); err != nil {
 		return nil, err
 	}
-	b.proxyCore, b.loadCore = b.cores[0], b.cores[min(1, len(b.cores)-1)]
-	if b.proxyCore == b.loadCore {
+	b.loadCores = []int{b.cores[min(1, len(b.cores)-1)]}
+	if len(b.cores) == 1 {
 		b.addNote("only one core: proxy, generator and origin share it; throughput and latency are unreliable")
 	}
 	if n := raiseFileLimit(maxOpenFiles); n < 2*idleConns {
@@ -97,9 +99,6 @@ func (b *bench) prepare() (err error) {
 	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.accessLog }) {
 		b.addNote("access logs: HAProxy logs to a datagram socket, all others to " + location)
 	}
-	if b.syslog, err = openSyslog(b.dir); err != nil {
-		return err
-	}
 	return b.prepareOrigin()
 }
 
@@ -108,8 +107,8 @@ func (b *bench) close() {
 	if b.origin != nil {
 		b.origin.stop()
 	}
-	if b.syslog != nil {
-		b.syslog.close()
+	for _, s := range b.syslogs {
+		s.close()
 	}
 	_ = pinProcess(b.cores...) // restore the affinity for later tests
 	os.RemoveAll(b.dir)
@@ -139,7 +138,7 @@ func (b *bench) run(ctx context.Context) error {
 	if err := b.warnIfBusy(ctx); err != nil {
 		return err
 	}
-	if err := pinProcess(b.loadCore); err != nil {
+	if err := pinProcess(b.loadCores...); err != nil {
 		return err
 	}
 	if err := b.startOrigin(ctx); err != nil {
@@ -150,17 +149,10 @@ func (b *bench) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(b.progress, "%d measurements, about %v; CPU time from %s\n",
-		b.countMeasurements(subjects), b.estimateDuration(subjects).Round(10*time.Second), b.cpuTimeSource())
-	for rep := range b.opt.reps {
-		for _, r := range b.opt.rows {
-			for _, t := range b.opt.tests {
-				if rep >= t.reps(r, b.opt.reps) {
-					continue
-				}
-				if err := b.measureRound(ctx, rep, r, t, subjects[r.key]); err != nil {
-					return err
-				}
+	for _, r := range b.opt.rows {
+		for _, t := range b.opt.tests {
+			if err := b.compareSubjects(ctx, r, t, subjects[r.key]); err != nil {
+				return err
 			}
 		}
 	}
@@ -168,8 +160,8 @@ func (b *bench) run(ctx context.Context) error {
 	return nil
 }
 
-// ensureBinary builds backhand unless -backhand was given.
-func (b *bench) ensureBinary(ctx context.Context) error {
+// ensureBinary builds backhand with the flags for go build, unless -backhand was given.
+func (b *bench) ensureBinary(ctx context.Context, flags ...string) error {
 	if b.opt.binary != "" {
 		b.binary, b.commit = b.opt.binary, "as given"
 		_, err := os.Stat(b.binary)
@@ -181,7 +173,7 @@ func (b *bench) ensureBinary(ctx context.Context) error {
 	}
 	b.binary = filepath.Join(b.dir, backhandName)
 	fmt.Fprintln(b.progress, "building ./cmd/backhand in", root)
-	b.commit, err = buildBackhand(ctx, root, b.binary, b.progress)
+	b.commit, err = buildBackhand(ctx, root, b.binary, b.progress, flags)
 	return err
 }
 
@@ -219,16 +211,16 @@ func (b *bench) dropMissingProxies() {
 func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, error) {
 	subjects := map[string][]subject{}
 	for _, r := range b.opt.rows {
-		mine, err := b.backhandSubject(r)
+		mine, err := b.backhandSubjects(r)
 		if err != nil {
 			return nil, err
 		}
-		if err := b.verifySubject(ctx, mine); err != nil {
+		if err := b.verifySubject(ctx, mine[0]); err != nil {
 			return nil, fmt.Errorf("%w: row %s: %w", errBadResponses, r.key, err)
 		}
-		subjects[r.key] = append(subjects[r.key], mine)
+		subjects[r.key] = mine
 		for _, p := range b.opt.against {
-			if r.twoHops || r.routes > 0 || r.tls && !p.supportsTLS() {
+			if r.member != "" || r.routes > 0 || r.tls && !p.supportsTLS() {
 				continue
 			}
 			s, err := b.otherProxySubject(r, p)
@@ -244,18 +236,19 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 			subjects[r.key] = append(subjects[r.key], s)
 		}
 	}
-	if first := b.opt.rows[0]; !first.tls {
-		subjects[first.key] = append(subjects[first.key], subject{name: direct})
-	}
 	return subjects, nil
 }
 
 func (b *bench) verifySubject(ctx context.Context, sub subject) error {
-	srv, err := b.startServer(ctx, sub, b.proxyCore)
+	srv, err := b.startProxy(ctx, sub)
 	if err != nil {
 		return err
 	}
-	defer srv.stop()
+	if sub.clustered {
+		defer srv.kill()
+	} else {
+		defer srv.stop()
+	}
 	var all error
 	for _, path := range slices.Sorted(maps.Keys(b.bodies)) {
 		all = errors.Join(all, b.probe(srv, path))
@@ -263,27 +256,65 @@ func (b *bench) verifySubject(ctx context.Context, sub subject) error {
 	return all
 }
 
-// rotated returns the proxies in an order that starts with a different one in each repetition.
-func rotated(subjects []subject, rep int) []subject {
-	k := rep % len(subjects)
-	return slices.Concat(subjects[k:], subjects[:k])
-}
+// repsPerStart is how often a process is measured. Identical processes differ by up to 5%, so an
+// interval needs several of them.
+const repsPerStart = 4
 
-// measureRound measures every proxy of a row once.
-func (b *bench) measureRound(ctx context.Context, rep int, r row, t test, subjects []subject) error {
-	for _, sub := range rotated(subjects, rep) {
-		s, err := b.measure(ctx, r, t, sub)
-		if err != nil {
+// compareSubjects measures a row's subjects under one test, as often as the options ask.
+func (b *bench) compareSubjects(ctx context.Context, r row, t test, subjects []subject) error {
+	least, end := t.reps(r, b.opt.reps), time.Now().Add(b.opt.limit)
+	if least == 0 {
+		return nil
+	}
+	if r.key == b.opt.rows[0].key && !r.tls && t.kind == kindLoad {
+		if err := b.record(ctx, r, t, 0, 1, subject{name: direct}); err != nil {
 			return err
 		}
-		s.Rep = rep
+	}
+	for done := 0; ; {
+		reps := min(repsPerStart, least-done)
+		if reps <= 0 {
+			if t.kind != kindLoad || b.isPrecise(r, t, subjects[1:]) {
+				return nil
+			}
+			if time.Now().After(end) {
+				b.addNote(fmt.Sprintf("%s, %s: -limit ended the repetitions before -precision was reached", r.key, t.key))
+				return nil
+			}
+			reps = repsPerStart
+		}
+		if t.kind != kindLoad { // these need a fresh process
+			reps = 1
+		}
+		if err := b.record(ctx, r, t, done, reps, subjects...); err != nil {
+			return err
+		}
+		done += reps
+	}
+}
+
+// isPrecise reports whether backhand's CPU ratio to each peer has the precision of the options.
+func (b *bench) isPrecise(r row, t test, peers []subject) bool {
+	return b.opt.precision == 0 || !slices.ContainsFunc(peers, func(p subject) bool {
+		return !b.ratioTo(p.name, r, t, "cpu").isWithin(b.opt.precision)
+	})
+}
+
+// record measures the subjects and stores their samples, numbered from the repetition first.
+func (b *bench) record(ctx context.Context, r row, t test, first, reps int, subjects ...subject) error {
+	samples, err := b.measure(ctx, r, t, reps, subjects...)
+	if err != nil {
+		return err
+	}
+	for _, s := range samples {
+		s.Rep += first
 		b.samples = append(b.samples, s)
-		fmt.Fprintf(b.progress, "%d/%d %s %s %s: %s\n", rep+1, b.opt.reps, r.key, t.key, sub.name, s.summary())
+		fmt.Fprintf(b.progress, "%s %s %s %d: %s\n", r.key, t.key, s.Proxy, s.Rep+1, s.summary())
 		switch {
-		case s.Bad > 0 && sub.name == backhandName:
-			b.failures = append(b.failures, fmt.Sprintf("%s, %s, repetition %d: %d bad: %s", r.key, t.key, rep+1, s.Bad, s.Reason))
+		case s.Bad > 0 && (s.Proxy == backhandName || s.Proxy == r.baseline):
+			b.failures = append(b.failures, fmt.Sprintf("%s, %s, repetition %d: %d bad: %s", r.key, t.key, s.Rep+1, s.Bad, s.Reason))
 		case s.Bad > 0:
-			b.addNote(fmt.Sprintf("%s returned bad responses in %s, %s; those measurements are discarded: %s", sub.name, r.key, t.key, s.Reason))
+			b.addNote(fmt.Sprintf("%s returned bad responses in %s, %s; those measurements are discarded: %s", s.Proxy, r.key, t.key, s.Reason))
 		}
 	}
 	return nil
@@ -324,33 +355,4 @@ func (b *bench) addSummaryNotes() {
 			b.addNote(fmt.Sprintf("%s wrote %.0f %% of its log lines (median; at least %.0f %%)", name, 100*l.Median, 100*l.Min))
 		}
 	}
-}
-
-func (b *bench) forEachMeasurement(subjects map[string][]subject, f func(t test)) {
-	for _, r := range b.opt.rows {
-		for _, t := range b.opt.tests {
-			for range t.reps(r, b.opt.reps) * len(subjects[r.key]) {
-				f(t)
-			}
-		}
-	}
-}
-
-func (b *bench) countMeasurements(subjects map[string][]subject) (n int) {
-	b.forEachMeasurement(subjects, func(test) { n++ })
-	return n
-}
-
-func (b *bench) estimateDuration(subjects map[string][]subject) (d time.Duration) {
-	b.forEachMeasurement(subjects, func(t test) {
-		switch d += 700 * time.Millisecond; t.kind { // startup and shutdown
-		case kindIdleMemory:
-			d += idleDuration + time.Second
-		case kindSyscalls:
-			d += b.warmup + 3*b.opt.duration
-		default:
-			d += b.warmup + b.opt.duration
-		}
-	})
-	return d
 }

@@ -69,5 +69,5 @@ func (b *bench) startWithRunningClock(ctx context.Context, sub subject) (*server
 			_, _ = load.Run(load.Spec{Addr: b.origin.addr, Path: "/1k", Length: 1 << 10, Conns: 16, Duration: 100 * time.Millisecond})
 		}
 	})
-	return b.startServer(ctx, sub, b.proxyCore)
+	return b.startServer(ctx, sub, b.cores)
 }

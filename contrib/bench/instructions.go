@@ -58,7 +58,7 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 	if err := b.ensureBinary(ctx); err != nil {
 		return err
 	}
-	b.proxyCore, b.loadCore = anyCore, anyCore
+	b.loadCores = b.cores
 	if err := b.startOrigin(ctx); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 	if err != nil {
 		return err
 	}
-	two, err := b.countInstructions(ctx, row{key: "two", twoHops: true}, "member", "front")
+	two, err := b.countInstructions(ctx, row{key: "two", member: "run"}, "member", "front")
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func runInstructions(ctx context.Context, args []string, out, progress io.Writer
 // countInstructions runs the agents of a row under callgrind. The roles name them, in the order of
 // the row's commands.
 func (b *bench) countInstructions(ctx context.Context, r row, roles ...string) ([]instructionCount, error) {
-	sub, err := b.backhandSubject(r)
+	sub, err := b.backhandSubject(r, backhandName, b.binary)
 	if err != nil {
 		return nil, err
 	}

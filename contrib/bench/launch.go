@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,26 +11,26 @@ import (
 	"syscall"
 )
 
-// launchCommand is the subcommand that execs a program pinned to a core, in a cgroup, and set to
-// exit with the benchmark. Its arguments are CORE, CGROUP (or "") and the command.
+// launchCommand is the subcommand that execs a program pinned to cores, in a cgroup, and set to
+// exit with the benchmark. Its arguments are the cores in JSON, a cgroup (or "") and the command.
 const launchCommand = "launch"
 
-// anyCore leaves a program on the cores that the benchmark may use.
-const anyCore = -1
+func launchArgs(cores []int, cgroup string, argv ...string) []string {
+	list, _ := json.Marshal(cores) // never fails
+	return append([]string{launchCommand, string(list), cgroup}, argv...)
+}
 
 func launch(args []string) error {
 	if len(args) < 3 {
-		return fmt.Errorf("%s: want a core, a cgroup and a command", launchCommand)
+		return fmt.Errorf("%s: want cores, a cgroup and a command", launchCommand)
 	}
 	runtime.LockOSThread() // the exec'd program inherits this thread's settings
-	core, err := strconv.Atoi(args[0])
-	if err != nil {
+	var cores []int
+	if err := json.Unmarshal([]byte(args[0]), &cores); err != nil {
 		return err
 	}
-	if core != anyCore {
-		if err := pinThread(0, core); err != nil {
-			return err
-		}
+	if err := pinThread(0, cores...); err != nil {
+		return err
 	}
 	if group := args[1]; group != "" {
 		if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(os.Getpid())), 0); err != nil {

@@ -51,6 +51,10 @@ func dispatch(ctx context.Context, args []string, out, progress io.Writer) error
 			return runGenerator(args[1:])
 		case instructionsCommand:
 			return runInstructions(ctx, args[1:], out, progress)
+		case pgoCommand:
+			return runPGO(ctx, args[1:], progress)
+		case mutexCommand:
+			return runMutex(ctx, args[1:], out, progress)
 		}
 	}
 	opt, file, err := parseFlags(args, progress)
@@ -94,9 +98,12 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 	rows := f.String("rows", joinNames(allRows()), "farm layouts to measure")
 	tests := f.String("tests", joinNames(allTests()), "loads to run")
 	against := f.String("against", "haproxy", "proxies to compare with, from "+joinNames(allOtherProxies())+"; empty for none")
-	secs := f.Float64("secs", 1.8, "seconds per measurement, 0.1 to 60")
+	secs := f.Float64("secs", 0.5, "seconds per measurement, 0.1 to 60")
 	cpu := f.String("cpu", "auto", "source of CPU time: auto (cgroup v1 if available) or proc (/proc/PID/stat)")
-	f.IntVar(&opt.reps, "reps", 9, "repetitions, 1 to 100")
+	f.IntVar(&opt.reps, "reps", 12, "repetitions, 1 to 100")
+	f.Float64Var(&opt.precision, "precision", 0, "keep repeating until the CPU ratio is known to within this fraction, such as 0.05")
+	f.DurationVar(&opt.limit, "limit", time.Minute, "time for each row and test after which -precision gives up")
+	f.StringVar(&opt.compare, "compare", "", "another backhand binary to compare with")
 	f.StringVar(&opt.binary, "backhand", "", "a binary to measure, instead of one built from this clone")
 	f.StringVar(&file, "json", "", "write every sample to this file")
 	if err := parseOnlyFlags(f, args, progress); err != nil {
@@ -118,9 +125,8 @@ func parseFlags(args []string, progress io.Writer) (opt options, file string, er
 			err = errors.New("-tests: no test applies to these -rows; the tls row has its own tests")
 		}
 	}
-	is := func(key string) func(row) bool { return func(r row) bool { return r.key == key } }
-	if slices.ContainsFunc(opt.rows, func(r row) bool { return r.twoHops }) && !slices.ContainsFunc(opt.rows, is(oneHopRow)) {
-		err = errors.Join(err, fmt.Errorf("-rows: hop is compared with %s: select both", oneHopRow))
+	if opt.precision < 0 || opt.precision > 1 {
+		err = errors.Join(err, fmt.Errorf("-precision is %v: want 0 to 1", opt.precision))
 	}
 	if opt.reps < 1 || opt.reps > 100 {
 		err = errors.Join(err, fmt.Errorf("-reps is %d: want 1 to 100", opt.reps))

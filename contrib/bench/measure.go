@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strings"
@@ -38,68 +39,130 @@ func (s *sample) recordFailures(n int, reason string) {
 	s.Reason += reason
 }
 
-// defaultWarmup is how long the load runs before each measurement.
-const defaultWarmup = 500 * time.Millisecond
+// defaultWarmup is how long the load runs before the first measurement of a process.
+const defaultWarmup = 300 * time.Millisecond
 
-// measure starts the proxy and runs one test. An error ends the run; failures of the proxy are
-// recorded in the sample instead.
-func (b *bench) measure(ctx context.Context, r row, t test, sub subject) (s sample, err error) {
-	s = sample{Row: r.key, Test: t.key, Proxy: sub.name, Values: map[string]float64{}}
+// session is a subject from its start to its stop.
+type session struct {
+	subject
+	srv      *server // nil if it did not start
+	requests int
+	samples  []sample // by repetition
+}
+
+// measure starts all subjects, runs the test on them in a new random order for each repetition, and
+// stops them. An error ends the run; failures of a proxy are recorded in its samples instead.
+func (b *bench) measure(ctx context.Context, r row, t test, reps int, subjects ...subject) (samples []sample, err error) {
 	if err := b.origin.checkRunning(); err != nil {
-		return s, err
+		return nil, err
 	}
-	srv, err := b.startSubject(ctx, sub)
-	if err != nil {
-		s.recordFailures(1, err.Error())
-		return s, ctx.Err()
+	sessions := make([]session, len(subjects))
+	for i, sub := range subjects {
+		sessions[i].subject = sub
+		for rep := range reps {
+			sessions[i].samples = append(sessions[i].samples, sample{Row: r.key, Test: t.key, Proxy: sub.name, Rep: rep, Values: map[string]float64{}})
+		}
 	}
-	requests := 0
-	if err := b.probe(srv, t.spec.Path); err != nil {
-		s.recordFailures(1, err.Error())
+	err = b.runSessions(ctx, t, reps, sessions)
+	for i := range sessions {
+		b.stopSession(&sessions[i])
+		samples = append(samples, sessions[i].samples...)
 	}
+	return samples, err
+}
+
+func (b *bench) runSessions(ctx context.Context, t test, reps int, sessions []session) error {
+	for _, i := range rand.Perm(len(sessions)) {
+		if err := b.startSession(ctx, t, &sessions[i]); err != nil {
+			return err
+		}
+	}
+	for rep := range reps {
+		for _, i := range rand.Perm(len(sessions)) {
+			if s := &sessions[i]; s.srv != nil {
+				if err := b.takeSample(ctx, s.srv, t, &s.samples[rep]); err != nil {
+					return err
+				}
+				s.requests += s.samples[rep].Load.Requests
+			}
+		}
+	}
+	return nil
+}
+
+// startSession starts a proxy with an empty log, checks one response and warms the proxy up.
+func (b *bench) startSession(ctx context.Context, t test, s *session) (err error) {
+	if s.clearLog != nil {
+		s.clearLog()
+	}
+	if s.name == direct {
+		s.srv = b.origin
+	} else if s.srv, err = b.startProxy(ctx, s.subject); err != nil {
+		s.failAll(err)
+		return ctx.Err()
+	}
+	if err := b.probe(s.srv, t.spec.Path); err != nil {
+		s.failAll(err)
+	}
+	if t.kind != kindLoad {
+		return nil
+	}
+	warm, err := b.runLoad(ctx, s.srv, t.spec, b.warmup, &s.samples[0])
+	s.requests = warm.Requests + 1
+	return err
+}
+
+func (s *session) failAll(err error) {
+	for i := range s.samples {
+		s.samples[i].recordFailures(1, err.Error())
+	}
+}
+
+func (b *bench) stopSession(s *session) {
+	if s.srv == nil || s.srv == b.origin {
+		return
+	}
+	if err := s.srv.checkRunning(); err != nil {
+		s.failAll(err)
+	}
+	if s.clustered { // a graceful shutdown would wait for the peers
+		s.srv.kill()
+	} else if !s.srv.stop() {
+		b.addNote(fmt.Sprintf("%s did not exit within %v of SIGTERM and was killed", s.name, stopTimeout))
+	}
+	if s.countLogLines != nil && s.requests > 0 {
+		s.samples[0].Values["logged"] = float64(s.countLogLines()) / float64(s.requests)
+	}
+}
+
+// startProxy starts a subject on the proxy's core, or on all cores if it has several threads.
+func (b *bench) startProxy(ctx context.Context, sub subject) (*server, error) {
+	if sub.threads > 1 {
+		return b.startServer(ctx, sub, b.cores)
+	}
+	return b.startServer(ctx, sub, b.cores[:1])
+}
+
+func (b *bench) takeSample(ctx context.Context, srv *server, t test, s *sample) (err error) {
 	switch t.kind {
 	case kindLoad:
-		requests, err = b.measureLoad(ctx, srv, t, &s)
+		err = b.measureLoad(ctx, srv, t, s)
 	case kindIdleMemory:
-		err = b.measureIdleMemory(ctx, srv, t, &s)
+		err = b.measureIdleMemory(ctx, srv, t, s)
 	case kindSyscalls:
-		err = b.measureSyscalls(ctx, srv, t, &s)
+		return b.measureSyscalls(ctx, srv, t, s)
 	}
-	if err == nil && s.Load.Bytes == 0 && t.kind != kindSyscalls {
+	if err == nil && s.Load.Bytes == 0 {
 		s.recordFailures(1, "no response")
 	}
-	if exitErr := srv.checkRunning(); exitErr != nil {
-		s.recordFailures(1, exitErr.Error())
-	}
-	if srv != b.origin && !srv.stop() {
-		b.addNote(fmt.Sprintf("%s did not exit within %v of SIGTERM and was killed", srv.name, stopTimeout))
-	}
-	if sub.countLogLines != nil && requests > 0 {
-		s.Values["logged"] = float64(sub.countLogLines()) / float64(requests)
-	}
-	return s, err
+	return err
 }
 
-// startSubject starts a proxy with an empty log. For direct, it returns the running origin.
-func (b *bench) startSubject(ctx context.Context, sub subject) (*server, error) {
-	if sub.commands == nil {
-		return b.origin, nil
-	}
-	if sub.clearLog != nil {
-		sub.clearLog()
-	}
-	return b.startServer(ctx, sub, b.proxyCore)
-}
-
-// measureLoad measures CPU time, throughput and latency. It returns the total request count.
-func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample) (requests int, err error) {
-	warm, err := b.runLoad(ctx, srv, t.spec, b.warmup, s)
-	if err != nil {
-		return 0, err
-	}
+// measureLoad measures CPU time, throughput and latency.
+func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample) error {
 	before, after, err := b.runMeteredLoad(ctx, srv, t, s)
 	if err != nil || s.Load.Requests == 0 {
-		return 0, err
+		return err
 	}
 	n := float64(s.Load.Requests)
 	// There are few large responses, so count partial ones by the bytes received.
@@ -114,7 +177,7 @@ func (b *bench) measureLoad(ctx context.Context, srv *server, t test, s *sample)
 	s.Values["rate"] = n / s.Load.Secs
 	s.Values["p50"], s.Values["p99"] = s.Load.P50, s.Load.P99
 	s.OtherCores = max(0, after.otherSeconds()-before.otherSeconds()) / after.at.Sub(before.at).Seconds()
-	return warm.Requests + s.Load.Requests + 1, nil
+	return nil
 }
 
 // runMeteredLoad runs the load between two CPU snapshots. It retries if there was neither data nor
@@ -207,7 +270,7 @@ func (b *bench) runLoad(ctx context.Context, srv *server, spec load.Spec, secs t
 	}
 	ctx, cancel := context.WithTimeout(ctx, secs+30*time.Second)
 	defer cancel()
-	c := exec.CommandContext(ctx, b.executable, launchCommand, fmt.Sprint(b.loadCore), "", b.executable, generatorCommand, string(text))
+	c := exec.CommandContext(ctx, b.executable, launchArgs(b.loadCores, "", b.executable, generatorCommand, string(text))...)
 	c.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
 	if spec.TLS {
 		c.Env = append(c.Env, "GOGC=400") // crypto/tls allocates

@@ -39,6 +39,8 @@ func (b *bench) prepareOrigin() error {
 	}
 	b.bodies = map[string][]byte{
 		"/1k":   []byte(base64.StdEncoding.EncodeToString(random(768))),
+		"/8k":   random(8 << 10),
+		"/30k":  random(30 << 10),
 		"/100k": random(100 << 10),
 		"/10m":  random(10 << 20),
 		"/post": []byte("ok"),
@@ -59,7 +61,7 @@ func nginxOrigin(b *bench) (command, error) {
 	if err != nil {
 		return command{}, err
 	}
-	for _, path := range []string{"/100k", "/10m"} {
+	for _, path := range []string{"/8k", "/30k", "/100k", "/10m"} {
 		if err := os.WriteFile(filepath.Join(root, path), b.bodies[path], 0o644); err != nil {
 			return command{}, err
 		}
@@ -79,7 +81,7 @@ func (b *bench) startOrigin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCore); err != nil {
+	if b.origin, err = b.startServer(ctx, subject{name: "origin", addr: addr, commands: []command{c}}, b.loadCores); err != nil {
 		return fmt.Errorf("the origin: %w", err)
 	}
 	return nil

@@ -64,6 +64,7 @@ type templateData struct {
 	Addr    string // listen address
 	Members []string
 	Chain   []string
+	Threads int
 	Log     bool
 	LogFile string
 	Syslog  string
@@ -78,6 +79,7 @@ type templateData struct {
 
 	Cluster, Group, MemberAddr string // two-hop rows only
 	KeyFile                    string // the same; "" disables keys
+	Announce                   bool   // the same; the member's agent does not proxy
 }
 
 // renderConfig writes the named template of conf/ to v.Run and returns the file's path.
@@ -99,6 +101,8 @@ type subject struct {
 	name          string
 	addr          netip.AddrPort
 	tls           bool
+	threads       int  // 0 means 1
+	clustered     bool // two agents
 	slow          bool // runs under callgrind
 	commands      []command
 	countLogLines func() int // nil without an access log
@@ -116,11 +120,11 @@ func (b *bench) makeDir(name string) (string, error) {
 
 // baseTemplateData returns the template data that all proxies of a row need.
 func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip.AddrPort, err error) {
-	if v.Run, err = b.makeDir(r.key + "-" + name); err != nil {
-		return v, addr, err
-	}
 	port, err := b.ports.allocate()
 	if err != nil {
+		return v, addr, err
+	}
+	if v.Run, err = b.makeDir(fmt.Sprint(name, "-", port)); err != nil {
 		return v, addr, err
 	}
 	addr = netip.AddrPortFrom(loopback(0, 1), uint16(port))
@@ -129,7 +133,7 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 		v.Members = b.largeFarm
 	}
 	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
-	v.Syslog = b.syslog.path
+	v.Threads = max(1, r.threads)
 	if r.tls {
 		v.Cert, err = writeCertificate(v.Run)
 	}
@@ -145,6 +149,13 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 		return subject{}, err
 	}
 	v.Splice = p.key == "haproxy-splice"
+	var log *syslog
+	if r.accessLog && p.usesSyslog {
+		if log, err = openSyslog(v.Run); err != nil {
+			return subject{}, err
+		}
+		b.syslogs, v.Syslog = append(b.syslogs, log), log.path
+	}
 	conf, err := renderConfig(p.conf, v)
 	if err != nil {
 		return subject{}, err
@@ -156,11 +167,11 @@ func (b *bench) otherProxySubject(r row, p otherProxy) (subject, error) {
 	for _, home := range []string{"HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"} {
 		c.env = append(c.env, home+"="+v.Run)
 	}
-	s := subject{name: p.key, addr: addr, tls: r.tls, commands: []command{c}}
+	s := subject{name: p.key, addr: addr, tls: r.tls, threads: r.threads, commands: []command{c}}
 	if r.accessLog {
 		s.useLogFile(v.LogFile)
-		if p.usesSyslog {
-			s.countLogLines, s.clearLog = func() int { return int(b.syslog.lines.Load()) }, func() { b.syslog.lines.Store(0) }
+		if log != nil {
+			s.countLogLines, s.clearLog = func() int { return int(log.lines.Load()) }, func() { log.lines.Store(0) }
 		}
 	}
 	return s, nil

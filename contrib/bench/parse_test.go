@@ -102,7 +102,8 @@ func TestFlags(t *testing.T) {
 		{"-tests k65", `-tests: unknown name "k65", want one of k64,`},
 		{"-rows many -against iis", `-against: unknown name "iis"`},
 		{"-tests=", "want at least one"},
-		{"-rows hop", "hop is compared with four"},
+		{"-rows hop", ""},
+		{"-precision 5", "-precision is 5: want 0 to 1"},
 		{"-reps 0", "-reps is 0: want 1 to 100"},
 		{"-secs 0.01", "-secs is 0.01"},
 		{"-cpu guess", `-cpu is "guess"`},
@@ -118,7 +119,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	opt, file, err := parseFlags([]string{"-against", "nginx,haproxy,nginx", "-json", "x"}, &strings.Builder{})
-	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 9 || len(opt.rows) != 7 {
+	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 9 {
 		t.Errorf("%+v, %q, %v", opt, file, err)
 	}
 }

@@ -17,25 +17,9 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 		fmt.Fprintf(w, "%s: %s. ", name, b.versions[name])
 	}
 	fmt.Fprintf(w, "CPU time from %s.\n\n    %s\n", b.cpuTimeSource(), strings.Join(slices.Concat([]string{"go run -C contrib/bench ."}, args), " "))
-	for _, p := range b.opt.against {
-		b.writeRatioTable(w, "backhand / "+p.key, func(r row, t test) (a, b series) {
-			return series{r.key, t.key, backhandName}, series{r.key, t.key, p.key}
-		})
+	for _, peer := range b.peers() {
+		b.writeRatioTable(w, peer)
 	}
-	if slices.ContainsFunc(b.opt.rows, func(r row) bool { return r.twoHops }) {
-		b.writeRatioTable(w, "backhand, two hops / backhand, one hop to 4 members", func(r row, t test) (a, b series) {
-			if !r.twoHops {
-				return a, b
-			}
-			return series{r.key, t.key, backhandName}, series{oneHopRow, t.key, backhandName}
-		})
-	}
-	b.writeRatioTable(w, fmt.Sprintf("backhand / backhand with %d routes", fewestRoutes), func(r row, t test) (a, b series) {
-		if r.routes <= fewestRoutes {
-			return a, b
-		}
-		return series{r.key, t.key, backhandName}, series{fmt.Sprint(r.routeKind, fewestRoutes), t.key, backhandName}
-	})
 	b.writeCountTable(w)
 	for _, n := range b.notes {
 		fmt.Fprintf(w, "\nnote: %s\n", n)
@@ -45,42 +29,47 @@ func (b *bench) writeReport(w io.Writer, args []string) {
 	}
 }
 
+// peers returns the names of the subjects that backhand was compared with.
+func (b *bench) peers() (names []string) {
+	for _, s := range b.samples {
+		if s.Proxy != backhandName && s.Proxy != direct && !slices.Contains(names, s.Proxy) {
+			names = append(names, s.Proxy)
+		}
+	}
+	return names
+}
+
 // writeRatioTable writes a line of ratios for each row and test, or nothing if there are none.
-func (b *bench) writeRatioTable(w io.Writer, title string, pair func(row, test) (a, b series)) {
+func (b *bench) writeRatioTable(w io.Writer, peer string) {
 	var lines []string
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {
-			mine, theirs := pair(r, t)
-			line, hasData := fmt.Sprintf("| %s | %s |", r.description, t.description), false
+			line, pairs := fmt.Sprintf("| %s | %s |", r.description, t.description), 0
 			for _, m := range comparedMetrics() {
-				q := ratio(b.samples, mine, theirs, m.key)
-				hasData = hasData || q.N > 0
+				q := b.ratioTo(peer, r, t, m.key)
+				pairs = max(pairs, q.N)
 				line += " " + q.String() + " |"
 			}
-			if hasData {
-				lines = append(lines, line)
+			if pairs > 0 {
+				lines = append(lines, fmt.Sprintf("%s %d |", line, pairs))
 			}
 		}
 	}
 	if len(lines) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "\n**%s**, median of %d repetitions [min-max]:\n\n| farm | load |", title, b.opt.reps)
+	fmt.Fprintf(w, "\n**backhand / %s**, median [95%% confidence interval]:\n\n| farm | load |", peer)
 	for _, m := range comparedMetrics() {
 		fmt.Fprintf(w, " %s |", m.heading)
 	}
-	fmt.Fprintf(w, "\n%s\n%s\n", "|---|---|"+strings.Repeat("---|", len(comparedMetrics())), strings.Join(lines, "\n"))
+	fmt.Fprintf(w, " pairs |\n%s\n%s\n", "|---|---|---|"+strings.Repeat("---|", len(comparedMetrics())), strings.Join(lines, "\n"))
 }
 
 // writeCountTable writes memory use and system call counts as absolute values.
 func (b *bench) writeCountTable(w io.Writer) {
 	var lines []string
 	for _, r := range b.opt.rows {
-		names := []string{backhandName}
-		for _, p := range b.opt.against {
-			names = append(names, p.key)
-		}
-		for _, name := range names {
+		for _, name := range append([]string{backhandName}, b.peers()...) {
 			mem := metricSpread(b.samples, series{r.key, "idle", name}, "memory")
 			if r.tls {
 				mem = metricSpread(b.samples, series{r.key, "h2-idle", name}, "memory")
@@ -130,10 +119,10 @@ func (b *bench) saveJSON(path string) error {
 	}
 	for _, r := range b.opt.rows {
 		for _, t := range b.opt.tests {
-			for _, p := range b.opt.against {
+			for _, peer := range b.peers() {
 				for _, k := range keys {
-					if q := ratio(b.samples, series{r.key, t.key, backhandName}, series{r.key, t.key, p.key}, k); q.N > 0 {
-						s.Ratios = append(s.Ratios, jsonRatio{r.key, t.key, p.key, k, q})
+					if q := b.ratioTo(peer, r, t, k); q.N > 0 {
+						s.Ratios = append(s.Ratios, jsonRatio{r.key, t.key, peer, k, q})
 					}
 				}
 			}

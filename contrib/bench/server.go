@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -28,7 +27,7 @@ type command struct {
 	env  []string // added to the inherited environment
 }
 
-// server is one or more processes on one core that together serve addr, with CPU accounting.
+// server is one or more processes that together serve addr, with CPU accounting.
 type server struct {
 	name           string
 	addr           netip.AddrPort
@@ -45,7 +44,7 @@ type child struct {
 }
 
 // startServer starts the commands in order and returns once /1k responds.
-func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server, error) {
+func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*server, error) {
 	name := sub.name
 	s := &server{name: name, addr: sub.addr, tls: sub.tls, outputPath: filepath.Join(b.dir, name+".out")}
 	s.account = procAccount{&s.sessionLeaders}
@@ -56,7 +55,7 @@ func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server
 		}
 	}
 	for _, c := range sub.commands {
-		if err := s.start(b.executable, core, c); err != nil {
+		if err := s.start(b.executable, cores, max(1, sub.threads), c); err != nil {
 			s.stop()
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -72,15 +71,14 @@ func (b *bench) startServer(ctx context.Context, sub subject, core int) (*server
 	return s, nil
 }
 
-func (s *server) start(self string, core int, c command) error {
+func (s *server) start(self string, cores []int, threads int, c command) error {
 	out, err := os.OpenFile(s.outputPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	args := append([]string{launchCommand, strconv.Itoa(core), s.account.cgroup()}, c.argv...)
-	cmd := exec.Command(self, args...)
-	cmd.Env = append(os.Environ(), append([]string{"GOMAXPROCS=1"}, c.env...)...)
+	cmd := exec.Command(self, launchArgs(cores, s.account.cgroup(), c.argv...)...)
+	cmd.Env = append(os.Environ(), append([]string{fmt.Sprint("GOMAXPROCS=", threads)}, c.env...)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {

@@ -25,7 +25,8 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
-	os.Setenv("GORACE", "atexit_sleep_ms=0") // the race detector would make each of them wait a second at its end
+	os.Setenv("GORACE", "atexit_sleep_ms=0")               // the race detector would make each of them wait a second at its end
+	os.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -pgo=off") // a profile would compile every package again
 	os.Exit(m.Run())
 }
 
@@ -64,8 +65,9 @@ func newTestBench(t *testing.T, args ...string) *bench {
 	b.warmup = 50 * time.Millisecond
 	b.opt.tests[0].spec.Conns = 8
 	b.opt.tests[1].spec.Conns, b.opt.tests[1].spec.Streams = 2, 4
-	delete(b.bodies, "/100k")
-	delete(b.bodies, "/10m")
+	for _, path := range []string{"/8k", "/30k", "/100k", "/10m"} {
+		delete(b.bodies, path)
+	}
 	b.originCommand = func(b *bench) (command, error) {
 		return command{argv: slices.Concat([]string{b.executable, "origin", string(b.bodies["/1k"])}, b.smallFarm, b.largeFarm)}, nil
 	}
@@ -78,6 +80,14 @@ func (b *bench) testFor(r row) test {
 		return b.opt.tests[1]
 	}
 	return b.opt.tests[0]
+}
+
+func (b *bench) measureOnce(ctx context.Context, r row, t test, sub subject) (sample, error) {
+	samples, err := b.measure(ctx, r, t, 1, sub)
+	if err != nil {
+		return sample{}, err
+	}
+	return samples[0], nil
 }
 
 // logger hands lines to the test.
@@ -113,7 +123,7 @@ func TestEveryRow(t *testing.T) {
 	}
 	var out strings.Builder
 	b.writeReport(&out, nil)
-	if !strings.Contains(out.String(), "two hops / backhand, one hop") {
+	if !strings.Contains(out.String(), "**backhand / four**") {
 		t.Errorf("no two hops in:\n%s", &out)
 	}
 	saved := t.TempDir() + "/saved.json"
@@ -143,14 +153,14 @@ func TestOtherProxies(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, r := range allRows() {
-				if r.key != oneHopRow && r.key != "hundred-log" && !(r.tls && p.supportsTLS()) {
+				if r.key != "threads" && r.key != "hundred-log" && !(r.tls && p.supportsTLS()) {
 					continue
 				}
 				sub, err := b.otherProxySubject(r, p)
 				if err != nil {
 					t.Fatal(err)
 				}
-				s, err := b.measure(t.Context(), r, b.testFor(r), sub)
+				s, err := b.measureOnce(t.Context(), r, b.testFor(r), sub)
 				if err != nil || s.Bad > 0 || s.Values["rate"] <= 0 {
 					t.Errorf("row %s: %v, %+v", r.key, err, s)
 				}
@@ -186,7 +196,7 @@ func TestBadProxies(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			sub := subject{name: "x", addr: addr, commands: []command{{argv: row.argv}}}
-			s, err := b.measure(t.Context(), r, k64, sub)
+			s, err := b.measureOnce(t.Context(), r, k64, sub)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -198,6 +208,38 @@ func TestBadProxies(t *testing.T) {
 				t.Errorf("its figures count: %+v", got)
 			}
 		})
+	}
+}
+
+func TestRepetitionsArePairedAcrossRestarts(t *testing.T) {
+	b := newTestBench(t, "-rows", "hundred,four", "-reps", "5", "-secs", "0.1", "-precision", "1e-9", "-limit", "0s")
+	if err := b.startOrigin(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r, k64 := b.opt.rows[1], b.opt.tests[0]
+	var subjects []subject
+	for _, name := range []string{backhandName, comparedName} {
+		_, addr, err := b.baseTemplateData(r, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		argv := []string{b.executable, "origin", string(b.bodies["/1k"]), addr.String()}
+		subjects = append(subjects, subject{name: name, addr: addr, commands: []command{{argv: argv}}})
+	}
+	if err := b.compareSubjects(t.Context(), r, k64, subjects); err != nil {
+		t.Fatal(err)
+	}
+	reps := map[string][]int{}
+	for _, s := range b.samples {
+		reps[s.Proxy] = append(reps[s.Proxy], s.Rep)
+	}
+	for _, s := range subjects {
+		if !slices.Equal(reps[s.name], []int{0, 1, 2, 3, 4}) {
+			t.Errorf("%s has the repetitions %v, want 0 to 4", s.name, reps[s.name])
+		}
+	}
+	if !strings.Contains(strings.Join(b.notes, ""), "-limit ended") {
+		t.Errorf("no note about -limit in %q", b.notes)
 	}
 }
 
@@ -257,7 +299,7 @@ func TestInterruptEndsRun(t *testing.T) {
 	}
 	cancel()
 	began := time.Now()
-	_, err := b.measure(ctx, allRows()[0], b.opt.tests[0], subject{name: direct})
+	_, err := b.measureOnce(ctx, allRows()[0], b.opt.tests[0], subject{name: direct})
 	if !errors.Is(err, context.Canceled) || time.Since(began) > 5*time.Second {
 		t.Errorf("%v after %v", err, time.Since(began))
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 )
@@ -15,11 +16,13 @@ func comparedMetrics() []metric {
 	return []metric{{"cpu", "CPU"}, {"user", "user CPU"}, {"rate", "requests/s"}, {"p50", "p50"}, {"p99", "p99"}}
 }
 
-// spread is the median, minimum and maximum of some values.
+// spread is the median of some values, with their range and its confidence interval.
 type spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
+	Low    float64 `json:"low"` // Low and High bound the median with 95% confidence
+	High   float64 `json:"high"`
 	N      int     `json:"n"` // number of values; if 0, the other fields are meaningless
 }
 
@@ -32,14 +35,41 @@ func spreadOf(values []float64) spread {
 	if len(s)%2 == 0 {
 		m = (s[len(s)/2-1] + m) / 2
 	}
-	return spread{m, s[0], s[len(s)-1], len(s)}
+	k := countOutsideInterval(len(s))
+	return spread{Median: m, Min: s[0], Max: s[len(s)-1], Low: s[k], High: s[len(s)-1-k], N: len(s)}
+}
+
+// minIntervalValues is the least number of values whose range has the median with 95% confidence.
+const minIntervalValues = 6
+
+// countOutsideInterval returns how many of n sorted values lie beyond each end of the 95% confidence
+// interval of their median. The number of values below the true median has a binomial distribution,
+// whatever the distribution of the values.
+func countOutsideInterval(n int) int {
+	logFactorial := func(n int) float64 {
+		v, _ := math.Lgamma(float64(n + 1))
+		return v
+	}
+	tail := 0.0
+	for k := range n {
+		tail += math.Exp(logFactorial(n) - logFactorial(k) - logFactorial(n-k) - float64(n)*math.Ln2)
+		if tail > .025 {
+			return max(0, k-1)
+		}
+	}
+	return 0
+}
+
+// isWithin reports whether both ends of the interval are within a fraction of the median.
+func (s spread) isWithin(fraction float64) bool {
+	return s.N >= minIntervalValues && max(s.High-s.Median, s.Median-s.Low) <= fraction*s.Median
 }
 
 func (s spread) String() string {
 	if s.N == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%s [%s-%s]", formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max))
+	return fmt.Sprintf("%s [%s-%s]", formatNumber(s.Median), formatNumber(s.Low), formatNumber(s.High))
 }
 
 // formatNumber formats v with fewer decimals as it grows.
@@ -77,6 +107,11 @@ func ratio(samples []sample, a, b series, key string) spread {
 		}
 	}
 	return spreadOf(q)
+}
+
+// ratioTo returns the ratio of backhand to a peer that was measured in the same row and test.
+func (b *bench) ratioTo(peer string, r row, t test, key string) spread {
+	return ratio(b.samples, series{r.key, t.key, backhandName}, series{r.key, t.key, peer}, key)
 }
 
 // metricSpread returns the spread of a metric's absolute values.

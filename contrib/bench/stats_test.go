@@ -4,7 +4,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestSpread(t *testing.T) {
@@ -14,10 +13,11 @@ func TestSpread(t *testing.T) {
 		text    string
 	}{
 		{nil, spread{}, "-"},
-		{[]float64{2}, spread{2, 2, 2, 1}, "2.00 [2.00-2.00]"},
-		{[]float64{3, 1, 2}, spread{2, 1, 3, 3}, "2.00 [1.00-3.00]"},
-		{[]float64{30, 1, 2, 400}, spread{16, 1, 400, 4}, "16.00 [1.00-400]"},
-		{[]float64{30.04}, spread{30.04, 30.04, 30.04, 1}, "30.0 [30.0-30.0]"},
+		{[]float64{2}, spread{2, 2, 2, 2, 2, 1}, "2.00 [2.00-2.00]"},
+		{[]float64{3, 1, 2}, spread{2, 1, 3, 1, 3, 3}, "2.00 [1.00-3.00]"},
+		{[]float64{30, 1, 2, 400}, spread{16, 1, 400, 1, 400, 4}, "16.00 [1.00-400]"},
+		{[]float64{30.04}, spread{30.04, 30.04, 30.04, 30.04, 30.04, 1}, "30.0 [30.0-30.0]"},
+		{[]float64{9, 8, 7, 6, 5, 4, 3, 2, 1}, spread{5, 1, 9, 2, 8, 9}, "5.00 [2.00-8.00]"},
 	} {
 		got := spreadOf(row.figures)
 		if got != row.want || got.String() != row.text {
@@ -41,7 +41,7 @@ func TestRatiosArePairedByRepetition(t *testing.T) {
 	theirs := figured("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
 	others := figured("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
 	all := append(append(mine, theirs...), others...)
-	if got, want := ratio(all, a, b, "cpu"), (spread{1, .9, 1.1, 3}); math.Abs(got.Median-want.Median)+math.Abs(got.Min-want.Min)+
+	if got, want := ratio(all, a, b, "cpu"), (spread{1, .9, 1.1, .9, 1.1, 3}); math.Abs(got.Median-want.Median)+math.Abs(got.Min-want.Min)+
 		math.Abs(got.Max-want.Max) > 1e-9 || got.N != want.N {
 		t.Errorf("got %+v, want %+v; a repetition without a figure has no ratio", got, want)
 	}
@@ -73,6 +73,7 @@ func TestReport(t *testing.T) {
 	b := &bench{opt: opt, commit: "abc1234", versions: map[string]string{"haproxy": "HAProxy 2.6"}}
 	b.samples = append(b.samples, figured("four", "k64", backhandName, "cpu", 9)...)
 	b.samples = append(b.samples, figured("four", "k64", "haproxy", "cpu", 10)...)
+	b.samples = append(b.samples, figured("hop", "k64", "four", "cpu", 9)...)
 	b.samples = append(b.samples, figured("hop", "k64", backhandName, "cpu", 18)...)
 	b.samples = append(b.samples, figured("four", "idle", backhandName, "memory", 5)...)
 	b.samples = append(b.samples, figured("four", "sys", backhandName, "calls", 5.25)...)
@@ -81,10 +82,10 @@ func TestReport(t *testing.T) {
 	b.writeReport(&out, []string{"-reps", "1"})
 	for _, want := range []string{
 		"backhand: abc1234. haproxy: HAProxy 2.6.", "    go run -C contrib/bench . -reps 1\n",
-		"**backhand / haproxy**, median of 1 repetitions [min-max]:\n\n| farm | load | CPU | user CPU | requests/s | p50 | p99 |\n|---|---|---|",
-		"| 4 members, `byRandom` | 1 KiB, 64 connections | 0.90 [0.90-0.90] | - | - | - | - |\n",
-		"| two hops: front, member agent, origin | 1 KiB, 64 connections | 2.00 [2.00-2.00] |",
-		"| 4 members, `byRandom` | backhand | 5.00 [5.00-5.00] | 5.25 [5.25-5.25] |",
+		"**backhand / haproxy**, median [95% confidence interval]:\n\n| farm | load | CPU | user CPU | requests/s | p50 | p99 | pairs |\n|---|---|---|",
+		"| 4 members | 1 KiB, 64 connections | 0.90 [0.90-0.90] | - | - | - | - | 1 |\n",
+		"| two agents | 1 KiB, 64 connections | 2.00 [2.00-2.00] |",
+		"| 4 members | backhand | 5.00 [5.00-5.00] | 5.25 [5.25-5.25] |",
 		"note: it was loud\n",
 	} {
 		if !strings.Contains(out.String(), want) {
@@ -93,15 +94,17 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestRepetitionsRotateProxyOrder(t *testing.T) {
-	b := &bench{opt: options{reps: 3, duration: time.Second, rows: allRows()[:1], tests: allTests()}}
-	field := map[string][]subject{oneHopRow: {{name: backhandName}, {name: "haproxy"}, {name: direct}}}
-	if got, want := b.countMeasurements(field), 3*(7*3+2*maxDeterministicReps); got != want {
-		t.Errorf("%d measurements, want %d", got, want)
-	}
-	for rep, first := range []string{backhandName, "haproxy", direct, backhandName} {
-		if got := rotated(field[oneHopRow], rep)[0].name; got != first {
-			t.Errorf("repetition %d begins with %s, want %s", rep, got, first)
+func TestConfidenceInterval(t *testing.T) {
+	// The critical values of the two-sided sign test at 5%.
+	for n, want := range map[int]int{1: 0, 6: 0, 8: 0, 9: 1, 12: 2, 20: 5, 50: 17, 100: 39, 2000: 955} {
+		if got := countOutsideInterval(n); got != want {
+			t.Errorf("%d values: %d beyond each end, want %d", n, got, want)
 		}
+	}
+	if spreadOf([]float64{1, 1, 1, 1, 1}).isWithin(.05) {
+		t.Error("five values count as precise")
+	}
+	if s := spreadOf([]float64{.1, .96, 1, 1, 1, 1, 1, 1.02, 9}); !s.isWithin(.05) || s.isWithin(.03) {
+		t.Errorf("%v: want an interval within 5%% but not 3%%", s)
 	}
 }

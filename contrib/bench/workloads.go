@@ -14,27 +14,30 @@ type row struct {
 	useLargeFarm bool     // 100 members instead of 4
 	chain        []string // backhand's chain, or nil for the default; other proxies use round robin
 	accessLog    bool
-	twoHops      bool   // front, member agent, origin; backhand only
+	member       string // the command of the member's agent, or "" for static servers; backhand only
+	baseline     string // the key of a row that this one is compared with
+	threads      int    // of the proxy; 0 means 1
 	tls          bool   // clients connect over TLS
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
 }
 
-// oneHopRow is the baseline for the two-hop row.
+// oneHopRow is the baseline for the rows with two agents.
 const oneHopRow = "four"
 
 func allRows() []row {
-	random := []string{"byRandom"}
-	seedChain := []string{"byAge 6", "byRandom", "byLogWindow", "byLoad"}
+	classic := []string{"byAge 6", "byRandom", "byLogWindow", "byLoad"}
 	return []row{
-		{key: oneHopRow, description: "4 members, `byRandom`", chain: random},
-		{key: "hundred", description: "100 members, seed chain", useLargeFarm: true, chain: seedChain},
-		{key: "four-log", description: "4 members, `byRandom`, access log", chain: random, accessLog: true},
-		{key: "hundred-log", description: "100 members, seed chain, access log", useLargeFarm: true, chain: seedChain, accessLog: true},
-		{key: "hop", description: "two hops: front, member agent, origin", chain: seedChain, twoHops: true},
-		{key: "hop-keys", description: "two hops with keys", chain: seedChain, twoHops: true, keys: true},
-		{key: "tls", description: "4 members, `byRandom`, TLS", chain: random, tls: true},
+		{key: oneHopRow, description: "4 members"},
+		{key: "threads", description: "4 members, two threads", threads: 2},
+		{key: "hundred", description: "100 members, classic chain", useLargeFarm: true, chain: classic},
+		{key: "four-log", description: "4 members, access log", accessLog: true},
+		{key: "hundred-log", description: "100 members, classic chain, access log", useLargeFarm: true, chain: classic, accessLog: true},
+		{key: "hop", description: "two agents", member: "run", baseline: oneHopRow},
+		{key: "hop-keys", description: "two agents with keys", member: "run", baseline: oneHopRow, keys: true},
+		{key: "announce", description: "an announcing member", member: "announce", baseline: oneHopRow},
+		{key: "tls", description: "4 members, TLS", tls: true},
 	}
 }
 
@@ -43,10 +46,11 @@ func allRows() []row {
 func routeRows() (rows []row) {
 	for _, kind := range []string{"paths", "hosts"} {
 		for _, n := range []int{fewestRoutes, 50, 500, 5000} {
-			rows = append(rows, row{
-				key: fmt.Sprint(kind, n), description: fmt.Sprintf("4 members, %d %s", n, kind),
-				chain: []string{"byRandom"}, routes: n, routeKind: kind,
-			})
+			r := row{key: fmt.Sprint(kind, n), description: fmt.Sprintf("4 members, %d %s", n, kind), routes: n, routeKind: kind}
+			if n > fewestRoutes {
+				r.baseline = fmt.Sprint(kind, fewestRoutes)
+			}
+			rows = append(rows, r)
 		}
 	}
 	return rows
@@ -105,6 +109,8 @@ func allTests() []test {
 		{"k64", "1 KiB, 64 connections", kindLoad, get(64)},
 		{"k512", "1 KiB, 512 connections", kindLoad, get(512)},
 		{"nk64", "1 KiB, a new connection per request", kindLoad, fresh},
+		{"b8k", "8 KiB, 64 connections", kindLoad, load.Spec{Path: "/8k", Length: 8 << 10, Conns: 64}},
+		{"b30k", "30 KiB, 64 connections", kindLoad, load.Spec{Path: "/30k", Length: 30 << 10, Conns: 64}},
 		{"b100k", "100 KiB, 64 connections", kindLoad, load.Spec{Path: "/100k", Length: 100 << 10, Conns: 64}},
 		{"b10m", "10 MiB, 8 connections", kindLoad, load.Spec{Path: "/10m", Length: 10 << 20, Conns: 8}},
 		{"post64k", "POST 64 KiB, 64 connections", kindLoad, load.Spec{Path: "/post", Length: 2, Conns: 64, PostBytes: 64 << 10}},
