@@ -51,8 +51,8 @@ func copyWithCPUClock(from, to string, pid int) error {
 	return os.WriteFile(to, program, 0o755)
 }
 
-// startWithRunningClock starts agents whose clock is the origin's CPU time. It keeps the origin busy
-// meanwhile, because an agent waits for timers while it discovers the cluster.
+// startWithRunningClock starts agents whose clock is the origin's CPU time. It keeps the origin
+// busy meanwhile, because an agent waits for timers while it discovers the cluster.
 func (b *bench) startWithRunningClock(ctx context.Context, sub subject) (*server, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

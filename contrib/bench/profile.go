@@ -88,8 +88,8 @@ func runMutex(ctx context.Context, args []string, out, progress io.Writer) error
 	return nil
 }
 
-// newProfilingBench builds backhand with conf/profile_hook.go.txt, so that the product needs no code
-// for profiling, and starts the origin.
+// newProfilingBench builds backhand with conf/profile_hook.go.txt, so that the product needs no
+// code for profiling, and starts the origin.
 func newProfilingBench(ctx context.Context, perTest time.Duration, progress io.Writer) (*bench, error) {
 	root, err := findRepoRoot()
 	if err != nil {

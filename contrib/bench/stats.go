@@ -42,9 +42,9 @@ func spreadOf(values []float64) spread {
 // minIntervalValues is the least number of values whose range has the median with 95% confidence.
 const minIntervalValues = 6
 
-// countOutsideInterval returns how many of n sorted values lie beyond each end of the 95% confidence
-// interval of their median. The number of values below the true median has a binomial distribution,
-// whatever the distribution of the values.
+// countOutsideInterval returns how many of n sorted values lie beyond each end of the 95%
+// confidence interval of their median. The number of values below the true median has a binomial
+// distribution, whatever the distribution of the values.
 func countOutsideInterval(n int) int {
 	logFactorial := func(n int) float64 {
 		v, _ := math.Lgamma(float64(n + 1))
