@@ -16,6 +16,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy"
 	"backhand/status"
 )
 
@@ -112,6 +113,23 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
 			t.Errorf("of %v the log has %q, want %q", c.all, &out, c.want)
 		}
+	}
+}
+
+func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
+	kinds, logged := append(proxy.FindingKinds(), findingRoutesDiffer), findingLog{}
+	var all []status.Finding
+	for _, kind := range kinds {
+		all = append(all, status.Finding{Kind: kind, Text: "problem"})
+	}
+	for i, step := range []struct {
+		findings []status.Finding
+		want     int
+	}{{all, len(eventFindingKinds)}, {all, 0}, {nil, 0}, {all, len(eventFindingKinds)}} {
+		if got := logged.newEvents(step.findings); len(got) != step.want {
+			t.Errorf("step %d: got the events %+v, want %d", i, got, step.want)
+		}
+		logged.logChanges(slog.New(slog.DiscardHandler), step.findings)
 	}
 }
 
