@@ -42,7 +42,7 @@ func (x *exchange) findLocalHandler() http.Handler {
 	if !ok || cfg.Challenge == nil || x.req.MethodID != h1.MethodGet {
 		return nil
 	}
-	response := cfg.Challenge(strings.Clone(headers.HostName(x.host)), strings.Clone(token))
+	response := cfg.Challenge(strings.Clone(x.hostName), strings.Clone(token))
 	if response == "" {
 		return nil // a member may run its own ACME client
 	}

@@ -269,7 +269,7 @@ func overridesDenyRule(r, denyRule *route) bool {
 }
 
 func (x *exchange) newRouteSearch() routeSearch {
-	s := routeSearch{host: headers.HostName(x.host)}
+	s := routeSearch{host: x.hostName}
 	if x.listener != nil {
 		s.port = x.listener.Port
 	}
