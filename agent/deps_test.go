@@ -77,6 +77,8 @@ var arrows = map[string]string{
 	"status/internal/clientaddr": "",
 	"status/athena":              "candidacy gossip/node status/internal/clientaddr",
 
+	"agent/internal/replicated": "gossip/node",
+
 	"agent/internal/channel":   "gossip/node",
 	"agent/internal/acme":      "agent/internal/channel agent/internal/component gossip/node status",
 	"agent/internal/dnscache":  "agent/internal/component",
@@ -102,7 +104,7 @@ var arrows = map[string]string{
 
 	"agent/config": "agent/config/internal/document candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/channel agent/internal/tcptable agent/internal/routedrift " +
+		"agent/internal/acme agent/internal/channel agent/internal/tcptable agent/internal/routedrift agent/internal/replicated " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
 		"proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +

@@ -14,11 +14,9 @@ import (
 	"backhand/status"
 )
 
-// routeFarms returns every farm that r names: in farm or to, and in forward_auth.
-func routeFarms(r *config.Route) (farms []string) {
-	if r.Farm != "" {
-		farms = append(farms, r.Farm)
-	}
+// routeFarms returns every farm that r names: in farm, to or split, and in forward_auth.
+func routeFarms(r *config.Route) []string {
+	farms := r.Farms()
 	if r.ForwardAuth != nil {
 		farms = append(farms, r.ForwardAuth.Farm)
 	}
@@ -27,7 +25,7 @@ func routeFarms(r *config.Route) (farms []string) {
 
 // isAuthFarm reports whether r uses the farm only for forward_auth.
 func isAuthFarm(r *config.Route, farm string) bool {
-	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && r.Farm != farm
+	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && !slices.Contains(r.Farms(), farm)
 }
 
 // forwardsRequests reports whether r names a farm for its requests.
@@ -122,7 +120,8 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 			affected := hadMembers[labels[i]] ||
 				!known && len(removed) > 0 || // it may be one of those, with another host, path or name
 				!hadFarm && !forwardsRequests(&r) && len(hadMembers) > 0 // it guards other routes
-			if !affected || after[farm] || warned[farm] {
+			share, isSide := r.Split[farm] // a canary may be prepared before it has members
+			if !affected || after[farm] || warned[farm] || isSide && share == 0 {
 				continue
 			}
 			warned[farm] = true

@@ -44,18 +44,22 @@ var routeSettings = []routeSetting{
 	{key: "redirect", percent: 8, values: quoted("https", "https://other.test/", "/b?")},
 	{key: "answer", percent: 30, values: []string{"301"}, applies: has("redirect")},
 	{key: "answer", percent: 15, values: []string{"204", "403", "403", "404", "404", "503"}, applies: lacks("redirect")},
+	{key: "split", percent: 20, applies: forwards, values: []string{
+		"{ api = 50, web = 50 }",
+		"{ own = 100, web = 0 }", "{ api = 0, own = 30, web = 70 }", "{ api = 100, web = 0 }",
+	}},
 	{key: "to", percent: 75, applies: both(has("path_regex"), forwards), values: quoted("http://{farm}/{path.1}",
 		"http://{farm}/{path.1}", "http://{farm}/a/{path.1}", "http://{farm}/b/{path.1}.php", "http://{farm}/a/b",
 		"http://{farm}/b{path}", "http://{farm}/a?p={path.1}")},
 	{key: "to", percent: 35, applies: both(lacks("path_regex"), forwards), values: quoted("http://{farm}/",
 		"http://{farm}/", "http://{farm}/a/", "http://{farm}/b/", "http://{farm}/a/b/")},
-	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(lacks("to"), forwards)},
+	{key: "farm", percent: 55, values: quoted("{farm}"), applies: both(both(lacks("to"), lacks("split")), forwards)},
 
 	{key: "chain", percent: 10, values: []string{`["byRandom"]`, `["byHash client"]`}, applies: forwards},
-	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: has("farm", "to")},
-	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: has("farm", "to")},
-	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: has("farm", "to")},
-	{key: "hedge", percent: 10, values: []string{"true", "false"}, applies: has("farm", "to")},
+	{key: "when_empty", percent: 10, values: quoted("any", "503"), applies: has("farm", "to", "split")},
+	{key: "retry_on", percent: 10, values: []string{"[502, 503]"}, applies: has("farm", "to", "split")},
+	{key: "error_on", percent: 10, values: []string{"[500]"}, applies: has("farm", "to", "split")},
+	{key: "hedge", percent: 10, values: []string{"true", "false"}, applies: has("farm", "to", "split")},
 
 	{key: "inherit", percent: 30, values: []string{"true", "true", "true", "false"}},
 	{key: "allow", percent: 15, values: quoted("{dir}/allow{n}"), admit: func(c *testClient, except int) {
@@ -146,6 +150,9 @@ func newRandomConfig(rng *rand.Rand) randomConfig {
 		}
 		if pattern := r["path_regex"]; pattern != "" {
 			r["path_regex"] = strings.Replace(pattern, "{path}", strings.TrimSuffix(r.path(), "/"), 1)
+		}
+		if r["split"] != "" && r["to"] != "" {
+			r["to"] = strings.Replace(r["to"], "http://"+farm, "", 1)
 		}
 		c.routes = append(c.routes, r)
 	}

@@ -353,6 +353,8 @@ func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) err
 			return fmt.Errorf("it reaches %s without credentials, despite %v", got.destination, e.Rules)
 		}
 		got = rt.send(o.testRequest, clientWithCredentials(0))
+	} else if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return m.Key == "split" }) {
+		got = rt.send(o.testRequest, clientWithCredentials(0)) // the side depends on the address
 	}
 	want := testResponse{status: e.Status, location: e.Redirect}
 	if e.Status == 0 {
@@ -463,7 +465,7 @@ func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warn
 // terminalRoute returns the route that decided the destination, or nil.
 func (c randomConfig) terminalRoute(routes []int) randomRoute {
 	for _, n := range routes {
-		if has("farm", "to")(c.routes[n-1]) {
+		if has("farm", "to", "split")(c.routes[n-1]) {
 			return c.routes[n-1]
 		}
 	}
@@ -510,7 +512,7 @@ func (c randomConfig) isOtherSite(seen []observation, refused, open observation)
 	})
 }
 
-var fixedTargetPath = regexp.MustCompile(`//\w+([\w/]*)`)
+var fixedTargetPath = regexp.MustCompile(`^'(?:http://\w+)?([\w/]*)`)
 
 // shouldProtect reports whether the rule that refused one request is meant for the other too. The
 // exceptions are those in contrib/docs/security.md.

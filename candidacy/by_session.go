@@ -55,7 +55,7 @@ func makeBySession(a *Args) Step {
 	}
 	return Step{
 		Run: s.keepOwner, Note: s.explain, Why: "the session is on another member",
-		Reads: reads, sessionStats: s.stats, isPreference: true,
+		Reads: reads, sessionStats: s.stats, findSessionOwner: s.findOwner, isPreference: true,
 	}
 }
 

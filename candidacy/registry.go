@@ -61,6 +61,8 @@ type Step struct {
 	Sifts bool
 
 	sessionStats *sessionStats // set by bySession
+
+	findSessionOwner func(*Request, []*node.Member) *node.Member // set by bySession
 	// maxAge is the limit of a byAge step.
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.

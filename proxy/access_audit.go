@@ -222,7 +222,7 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 	if p.isTerminal && p.Farm == "" && !refusesPath(p) { // its requests reach no farm
 		farms, fallback = nil, nil
 		for _, heir := range a.site.Routes.servingRoutes(p) {
-			farms = append(farms, heir.Farm)
+			farms = append(farms, heir.farms...)
 		}
 	}
 	slices.Sort(farms)
@@ -232,8 +232,10 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
 		fallback = nil // the rule protects other farms
 	}
 	others := slices.DeleteFunc(overlapping, func(o *route) bool {
-		_, found := slices.BinarySearch(farms, o.Farm)
-		return !found
+		return !slices.ContainsFunc(o.farms, func(farm string) bool {
+			_, found := slices.BinarySearch(farms, farm)
+			return found
+		})
 	})
 	for _, l := range a.listenersOf() {
 		if l.ToHTTPS && !a.mayBeHTTPS(l) {

@@ -34,8 +34,10 @@ func (s *Site) AccessDigests() map[string]uint16 {
 		rules[fallback.Farm] = nil
 	}
 	for _, r := range s.Routes.list() {
-		if _, known := rules[r.Farm]; r.Farm != "" && !known {
-			rules[r.Farm] = nil
+		for _, farm := range r.farms {
+			if _, known := rules[farm]; !known {
+				rules[farm] = nil
+			}
 		}
 		rule := r.accessOutline()
 		if rule == "" {

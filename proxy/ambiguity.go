@@ -49,6 +49,11 @@ type interpretation struct {
 	isValid bool           // the rewrite and the search for rules have succeeded
 }
 
+// hasFarmsOf reports whether both interpretations lead to members, and of the same farms.
+func (i interpretation) hasFarmsOf(other interpretation) bool {
+	return i.target.farm != "" && i.target.farm == other.target.farm && slices.Equal(i.via.farms, other.via.farms)
+}
+
 // run returns an error unless the request may follow found, the routes of its normalized path.
 func (c ambiguityCheck) run(found matchedRoutes) error {
 	own, reason := c.interpret(found, c.path.Normalized, urlpath.Parse), tooManyInterpretations
@@ -105,7 +110,7 @@ func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpat
 	if own.via == other.via {
 		return c.compareRules(own, other)
 	}
-	if own.target.farm == "" || own.target.farm != other.target.farm {
+	if !own.hasFarmsOf(other) {
 		return otherFarm
 	}
 	// A rewrite relies on its prefix being at the beginning of the raw path.
@@ -123,7 +128,7 @@ func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpat
 	}
 	// The client could also have asked for the rewritten path itself.
 	direct := c.interpret(c.site.Routes.find(nil, c.search, received.path, w), received.path, literalPath)
-	if direct.target.farm != received.farm || direct.via.rewrites() {
+	if !own.hasFarmsOf(direct) || direct.via.rewrites() {
 		return otherDestination
 	}
 	return c.compareRules(own, direct)

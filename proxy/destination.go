@@ -27,7 +27,7 @@ type destination struct {
 func (r *route) rewrites() bool { return r.To != "" && (r.template != nil || r.targetDir != r.prefix) }
 
 // destinationOf returns the destination of a normalized path that r serves. ok is false if the
-// rewrite rejects the request.
+// rewrite rejects the request. For a split, the result names the first farm.
 func (r *route) destinationOf(host, path, query string) (_ destination, ok bool) {
 	switch {
 	case !r.rewrites():

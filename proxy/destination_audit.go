@@ -18,9 +18,9 @@ import (
 // maxAliases bounds the pairs of beginnings that are tried for two routes.
 const maxAliases = 32
 
-// farmsReachedBy returns the farm of r, followed by its fallbacks and theirs.
+// farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
 func (a *accessAudit) farmsReachedBy(r *route) []string {
-	farms := []string{r.Farm}
+	farms := slices.Clone(r.farms)
 	for i := 0; i < len(farms) && r != a.site.originRoute; i++ {
 		for _, next := range a.site.Fallbacks[farms[i]] {
 			if !slices.Contains(farms, next) {
@@ -301,11 +301,11 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 		}
 		protected := alias.Request(req)
 		want, ok := via.destinationOf(protected.Host, cmp.Or(protected.Path, "/"), "")
-		if verdict == when.Unknown {
+		if want.farm = q.entrance.farm; verdict == when.Unknown {
 			return req, want, verdict
 		}
 		d, isValid := o.destinationOf(req.Host, req.Path, want.query)
-		if d.farm = via.Farm; !ok || !isValid || d.path != want.path {
+		if d.farm = want.farm; !ok || !isValid || d.path != want.path {
 			break // a template maps this rest differently
 		}
 		if _, hasArguments := via.pathsTo(protected.Host, d); !hasArguments {
@@ -366,7 +366,7 @@ func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Reques
 	if goal := a.avoidPlainHTTP(req, q.listener, ls); goal != nil {
 		return goal
 	}
-	if a.isStoppedAtDestination(req, q.listener, ls, q.guard.rule(), q.guard.via.Farm) {
+	if a.isStoppedAtDestination(req, q.listener, ls, q.guard.rule(), q.entrance.farm) {
 		return when.Any()
 	}
 	return nil
@@ -386,7 +386,7 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls m
 	rules, err := request.appendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
-		farm != "" && farm != own.Farm && !request.mayFallBack(rules, farm)
+		farm != "" && !own.hasFarm(farm) && !request.mayFallBack(rules, farm)
 }
 
 // withQueryOf returns a copy of req that has the query of d, if r has set one.

@@ -206,7 +206,11 @@ func (a arrival) appendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	if !a.inherits() {
 		return rules, nil
 	}
-	return a.appendInheritedRules(rules, own.Farm)
+	var err error
+	for i := 0; i < len(own.farms) && err == nil; i++ {
+		rules, err = a.appendInheritedRules(rules, own.farms[i])
+	}
+	return rules, err
 }
 
 func (a arrival) inherits() bool {
@@ -253,16 +257,18 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 			})
 		}
 	}
-	rs.destinations().visit(a.search, destination{own.Farm, plain, ""}, func(c *guardClass) {
-		if c.sample.via.template == nil && c.mayProtect(a.search, plain) {
-			visit(c)
-		}
-	})
-	rs.destinations().visitDirectories(a.search, own.Farm, plain, func(c *guardClass) {
-		if len(c.sample.via.to) > len(own.to) { // the captures chose its directory
-			visit(c)
-		}
-	})
+	for _, farm := range own.farms {
+		rs.destinations().visit(a.search, destination{farm, plain, ""}, func(c *guardClass) {
+			if c.sample.via.template == nil && c.mayProtect(a.search, plain) {
+				visit(c)
+			}
+		})
+		rs.destinations().visitDirectories(a.search, farm, plain, func(c *guardClass) {
+			if len(c.sample.via.to) > len(own.to) { // the captures chose its directory
+				visit(c)
+			}
+		})
+	}
 	return rules, err
 }
 
@@ -277,7 +283,7 @@ func (a arrival) rulesOfURL(path urlpath.Path, via *route) ([]*filter.Rule, erro
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
 		routing, access := a.site.Routes.find(nil, s, path, w).split()
-		if r := routing.terminal(); r != nil && r.Farm != "" && r.Farm != a.routing.terminal().Farm {
+		if r := routing.terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.terminal().hasFarm) {
 			return nil
 		}
 		return appendRules(nil, nil, access, 0)
@@ -379,8 +385,8 @@ func isFallbackClosed(x *exchange, farm string) bool {
 func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
 	var buf [4]*route
 	s, own := a.site, a.routing.terminal()
-	if own.rewrites() || own.Farm != d.farm || a.access == nil {
-		if p, access := s.findProtected(buf[:], a.search, d.path, w); p.via != nil && p.via.Farm == d.farm && !p.via.rewrites() {
+	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
+		if p, access := s.findProtected(buf[:], a.search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
 			guards = p.appendGuards(guards, access)
 		}
 	}

@@ -67,8 +67,10 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 	guards := map[literalKey][]guard{}
 	add := func(l literal, g guard) {
 		for _, host := range commonHosts(g.route, g.via) {
-			key := literalKey{l, g.via.Farm, strings.TrimPrefix(host, "*")}
-			guards[key] = append(guards[key], g)
+			for _, farm := range g.via.farms {
+				key := literalKey{l, farm, strings.TrimPrefix(host, "*")}
+				guards[key] = append(guards[key], g)
+			}
 		}
 	}
 	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*route).rewrites)

@@ -12,6 +12,7 @@ import (
 // entrance is a route by which requests reach a farm, directly or as a fallback.
 type entrance struct {
 	*route
+	farm       string
 	isFallback bool
 	order      int // of the routes and their farms
 }
@@ -69,7 +70,7 @@ func (a *accessAudit) indexEntrances() {
 				scopes, ix.groups = append(scopes, scope), append(ix.groups, byKey[key])
 			}
 			order++
-			byKey[key].add(entrance{r, i > 0, order})
+			byKey[key].add(entrance{r, farm, i >= len(r.farms), order})
 		}
 	}
 	for _, group := range ix.groups {
@@ -137,7 +138,11 @@ func destinationScope(r, via *route, farm string) *route {
 // destinations of via.
 func (a *accessAudit) findEntrances(p, via *route, kinds []auditKind) (found []entrance) {
 	text := literalsOf(via)
-	for _, scope := range a.entrances.scopes.overlapping(destinationScope(p, via, via.Farm)) {
+	var scopes []*route
+	for _, farm := range via.farms {
+		scopes = append(scopes, a.entrances.scopes.overlapping(destinationScope(p, via, farm))...)
+	}
+	for _, scope := range scopes {
 		group := a.entrances.groups[scope.index]
 		if slices.ContainsFunc(kinds, func(k auditKind) bool { return a.mayBypass(group, guard{p, via, k}) }) {
 			found = group.appendCompatible(found, text)

@@ -43,6 +43,9 @@ type Route struct {
 	Rules
 
 	Farm string
+	// Split, if not nil, replaces Farm and divides the clients between several farms. The access
+	// rules for the destinations on all of them apply, whatever the shares are.
+	Split Split
 	// To replaces Path for members, in whole segments: with Path "/reports" and To "/app",
 	// "/reports/a%2Fb?c" becomes "/app/a%2Fb?c". Trailing slashes are ignored. URLs in response
 	// headers are rewritten in reverse. "" leaves the path unchanged.
@@ -101,6 +104,9 @@ type route struct {
 	rules        []*filter.Rule         // by index in ruleKinds; nil for a kind that it lacks
 	kinds        uint64                 // the indexes in rules that are not nil, as a bit set
 
+	farms []string // Farm, or the farms of Split, of which Farm is then the first
+	sides []*route // see addSides; nil without Split
+
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
 	allowed, denied *netset.Set     // of Allow and Deny
@@ -127,6 +133,16 @@ func (r Route) Label() string {
 func (r *route) compile() (errs []error) {
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("route %s: %w", r.label, fmt.Errorf(format, args...)))
+	}
+	if r.Split != nil {
+		if err := r.Split.Check(); err != nil {
+			bad("split: %w", err)
+			return errs
+		}
+		r.farms = r.Split.Farms()
+		r.Farm = r.farms[0]
+	} else if r.Farm != "" {
+		r.farms = []string{r.Farm}
 	}
 	p := cmp.Or(r.Path, "/")
 	if !strings.HasPrefix(p, "/") || strings.ContainsAny(p, "?#") {
@@ -230,6 +246,9 @@ func (r *route) uniqueKeys() []string {
 // hosts returns the route's normalized host names. "" matches any host.
 func (r *route) hosts() []string { return r.hostNames }
 
+// hasFarm reports whether a farm is the route's own or one of its split.
+func (r *route) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
+
 func hasOwnChain(r *route) bool {
 	return !r.isTerminal && r.Chain != nil && r.Inherit != InheritDefault
 }
@@ -238,11 +257,17 @@ func hasOwnChain(r *route) bool {
 func (r *route) applyChain(base *route) *route {
 	known, ok := r.derivedRoutes.Load(base)
 	if !ok {
-		derived := &route{Route: base.Route, label: base.label, prefix: base.prefix, to: base.to, template: base.template}
+		derived := base.copyForBalancing()
 		derived.Chain = r.Chain
+		derived.addSides()
 		known, _ = r.derivedRoutes.LoadOrStore(base, derived)
 	}
 	return known.(*route)
+}
+
+// copyForBalancing returns the parts of r that a request needs once it has been routed.
+func (r *route) copyForBalancing() *route {
+	return &route{Route: r.Route, label: r.label, prefix: r.prefix, to: r.to, template: r.template}
 }
 
 // matches reports whether the request matches the route's path, files and condition. A trailing

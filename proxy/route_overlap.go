@@ -136,9 +136,6 @@ func routeCovers(outer, inner *route) bool {
 func (rs *Routes) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
 
 func (rs *Routes) farmsOf(r *route) (farms []string) {
-	if r.Farm != "" {
-		farms = append(farms, r.Farm)
-	}
 	var candidates, covering []*route
 	for _, o := range rs.scopes().overlapping(r) {
 		if o.Farm == "" || !routesOverlap(r, o) {
@@ -151,9 +148,18 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 			covering = append(covering, o)
 		}
 	}
-	seen := map[string]bool{r.Farm: true}
+	seen := map[string]bool{}
+	isNew := func(farm string) bool { return !seen[farm] }
+	addFarmsOf := func(o *route) {
+		for _, farm := range o.farms {
+			if isNew(farm) {
+				seen[farm], farms = true, append(farms, farm)
+			}
+		}
+	}
+	addFarmsOf(r)
 	for _, o := range candidates {
-		if seen[o.Farm] {
+		if !slices.ContainsFunc(o.farms, isNew) {
 			continue
 		}
 		hosts := commonHosts(r, o)
@@ -161,7 +167,7 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !routePrecedes(c, o, h) })
 		}
 		if !slices.ContainsFunc(covering, shadows) {
-			seen[o.Farm], farms = true, append(farms, o.Farm)
+			addFarmsOf(o)
 		}
 	}
 	return farms

@@ -50,6 +50,7 @@ func NewRoutes(list []Route) (*Routes, error) {
 		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
 		errs = append(errs, rt.compile()...)
 		rs.networks = append(rs.networks, rt.takeNetworks())
+		rt.addSides()
 		for _, key := range rt.uniqueKeys() {
 			if seen[key] {
 				errs = append(errs, fmt.Errorf("route %s: another route has the same %s", rt.label, key))
@@ -301,6 +302,10 @@ func (x *exchange) findRoute() error {
 		x.route, x.outcome.Farm = rt, rt.Farm
 		if own := x.routes.narrowest(hasOwnChain); own != nil {
 			x.route = own.applyChain(rt)
+		}
+		if rt.Split != nil {
+			x.route = chooseSide(x)
+			x.outcome.Farm = x.route.Farm
 		}
 	case rt == nil && x.site.defaultOrigin != nil:
 		x.outcome.Farm = x.site.defaultOrigin.Farm

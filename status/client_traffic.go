@@ -95,7 +95,10 @@ func (m *clientSamples) recordAndGetBaseline(sample clientSample) clientSample {
 // Traffic summarizes this agent's client requests per farm, for its beat. It covers the last ten
 // seconds, or the time since the previous call if that is longer. Idle farms are omitted. The
 // result is sorted by errors and then by requests, highest first.
-func (m *Metrics) Traffic(now time.Time) []node.Traffic {
+func (m *Metrics) Traffic(now time.Time) []node.Traffic { return m.RouteTraffic("", now) }
+
+// RouteTraffic is like Traffic, but counts only the requests of the named route unless that is "".
+func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 	m.clientSamples.mu.Lock()
 	defer m.clientSamples.mu.Unlock()
 	routes := *m.requestMetrics.routes.Load()
@@ -108,7 +111,7 @@ func (m *Metrics) Traffic(now time.Time) []node.Traffic {
 	farmIndex := map[string]int{}
 	for key, r := range routes {
 		current, previous := sample.routes[r], baseline.routes[r]
-		if current.requests == previous.requests {
+		if current.requests == previous.requests || route != "" && key.route != route {
 			continue
 		}
 		if _, ok := farmIndex[key.farm]; !ok {

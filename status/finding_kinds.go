@@ -253,6 +253,11 @@ var findingKinds = []findingKind{
 		fix:       "Bring a member back, or add one.",
 	},
 	{
+		name:    "split",
+		meaning: "A load balancer cannot apply or fetch the shares that `backhand split` has set.",
+		fix:     "Run `backhand split`. See [traffic splitting](routing.md#traffic-splitting).",
+	},
+	{
 		name:    "stalled",
 		meaning: "A client lost connections to a member because it stalled while others waited.",
 		fix:     "See [fair shares](rate-limiting.md#fair-shares).",

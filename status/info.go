@@ -65,6 +65,7 @@ type Route struct {
 	WhenEmpty string   // action if the chain selects no member: self, any or 503
 	Requests  uint64   // total since the agent started
 	Empty     uint64   // requests for which the chain selected no member
+	Split     *Split   // nil if the route has one farm; otherwise Farm has the largest share
 }
 
 // Listener holds the statistics of a listening socket. Counters are totals since it was opened.

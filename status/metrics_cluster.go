@@ -31,6 +31,7 @@ type clusterCollector struct {
 
 	physicals *physicalMetrics
 	mirrors   *mirrorMetrics
+	splits    *splitMetrics
 	alerting  *alertingMetrics
 }
 
@@ -41,6 +42,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 	ofMember := func(name, help string) *prometheus.Desc { return d(name, help, "farm", "member", "id") }
 	return &clusterCollector{
 		src: src, now: now, physicals: newPhysicalMetrics(), mirrors: newMirrorMetrics(), alerting: newAlertingMetrics(),
+		splits: newSplitMetrics(),
 		peerAge: d("backhand_peer_age_seconds",
 			"Age of the data from a peer, in seconds: the time since its last beat plus the age "+
 				"of the measurements in that beat.", "node", "id"),
@@ -153,7 +155,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 		c.chainDropped, c.logLinesLost, c.held, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
-	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.alerting.descs)...)
+	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs)...)
 }
 
 // Describe implements [prometheus.Collector].
@@ -188,6 +190,7 @@ func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 	c.mirrors.collect(e, info.Mirrors, now)
 	c.collectKeys(e, newKeyUsage(s, info.Keys, now))
 	c.collectAgent(e, info, now)
+	c.splits.collect(e, info.Routes)
 	c.collectChains(e, info.Routes)
 	c.collectHerding(e, s, info.Routes, now)
 	c.collectListeners(e, info.Listeners)

@@ -33,6 +33,7 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	s, info := farmsCluster()
 	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
+	info.Routes[0].Split = &Split{Shares: map[string]int{"web": 100}}
 	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed)
 	o := aRequest()
 	o.Empty, o.Reason, o.Hedge, o.Cookies = "503", "empty", "won", []string{"stick"}

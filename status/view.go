@@ -85,6 +85,9 @@ type RouteView struct {
 	// load, K is above 5, and there are several candidates.
 	Herds bool `json:"herds"`
 
+	// Split is nil for a route with one farm. Otherwise Farm is the farm with the largest share.
+	Split *Split `json:"split,omitempty"`
+
 	// This agent's traffic in the last ten seconds; zero if the route was idle.
 	Rate   float64 `json:"requests_per_second"`
 	Left   []int   `json:"left,omitempty"` // mean candidates after each step of Chain
@@ -161,7 +164,7 @@ func newBeats(b Beats) Beats {
 func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	rv := RouteView{
 		Name: sanitize(r.Name), Farm: sanitize(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: sanitize(r.WhenEmpty),
-		Requests: r.Requests, Empty: r.Empty,
+		Requests: r.Requests, Empty: r.Empty, Split: r.Split,
 	}
 	if f == nil {
 		return rv // no known members

@@ -101,8 +101,12 @@ func (v *View) farmTable() textTable {
 	return g
 }
 
-// farmLabel returns the route's farm, with its state unless it is up: "reports (off)".
+// farmLabel returns the route's farm, with its state unless it is up: "reports (off)". For a
+// split, it returns the shares.
 func (r RouteView) farmLabel() string {
+	if r.Split != nil {
+		return r.Split.label()
+	}
 	if r.FarmState == "" {
 		return r.Farm
 	}

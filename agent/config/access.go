@@ -23,7 +23,7 @@ var accessKeys = []string{"deny", "allow", "client_cert", "rate", "users", "forw
 // readInherit reads route.inherit. A route that sets a chain without a farm inherits by default.
 func readInherit(s *section) proxy.Inheritance {
 	switch inherit := s.Bool("inherit"); {
-	case inherit, !s.Has("inherit") && s.Has("chain") && !s.Has("farm") && !s.Has("to"):
+	case inherit, !s.Has("inherit") && s.Has("chain") && !s.Has(farmKey(s)):
 		return proxy.InheritAccess
 	case s.Has("inherit"):
 		return proxy.InheritNothing

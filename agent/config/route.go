@@ -37,7 +37,9 @@ type Route struct {
 	Answer   int
 	proxy.Rules
 
-	Farm string // "" if the route names no farm
+	Farm string // "" if the route names no farm; the first of Split if that is set
+	// Split divides the clients between farms. It is nil for other routes.
+	Split proxy.Split
 	// InheritedFarms are the farms from which a route with a chain but no farm can choose.
 	InheritedFarms []string
 	// To replaces Path in the request sent to members; "" disables rewriting. It has no trailing
@@ -71,7 +73,7 @@ func (r Route) ProxyRoute() proxy.Route {
 	return proxy.Route{
 		Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When,
 		PathRegex: r.PathRegex, HostRegex: r.HostRegex, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
-		Farm: r.Farm, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty, RetryOn: r.RetryOn, ErrorOn: r.ErrorOn,
+		Farm: r.Farm, Split: r.Split, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty, RetryOn: r.RetryOn, ErrorOn: r.ErrorOn,
 		Hedge: r.Hedge, NoHedge: r.NoHedge,
 	}
 }
@@ -161,9 +163,11 @@ func normalizeHost(s string) (string, error) {
 
 func (p *parser) checkWhenEmpty() {
 	for i, r := range p.cfg.Route {
-		if r.WhenEmpty == "self" && r.Farm != "" && !p.servesFarm(r.Farm) {
-			p.Wrong(p.routeTables[i].LineOf("when_empty"), `route.when_empty is "self", `+
-				`but this host does not serve %q: use "any" or "503", or add a [[serve]]`, r.Farm)
+		for _, farm := range r.Farms() {
+			if r.WhenEmpty == "self" && !p.servesFarm(farm) {
+				p.Wrong(p.routeTables[i].LineOf("when_empty"), `route.when_empty is "self", `+
+					`but this host does not serve %q: use "any" or "503", or add a [[serve]]`, farm)
+			}
 		}
 	}
 }
@@ -175,12 +179,14 @@ func (p *parser) warnRoute(s *section, r Route) {
 			r.Path, p.cfg.Status.Path)
 	}
 	p.warnRedirectLoop(s, r)
-	if r.Farm == "" || p.Broken || p.mayHaveMembers(r.Farm) {
-		return
+	for _, farm := range r.Farms() {
+		if p.Broken || p.mayHaveMembers(farm) {
+			continue
+		}
+		p.Odd(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
+			"gossip.send or gossip.peers no other node can serve it: correct the name or add one of these",
+			farmKey(s), farm)
 	}
-	p.Odd(s.LineOf(farmKey(s)), "route.%s %q has no [[serve]] and no [[farm]], and without "+
-		"gossip.send or gossip.peers no other node can serve it: correct the name or add one of these",
-		farmKey(s), r.Farm)
 }
 
 // route.to is a URL, as in Apache's ProxyPass. A host that is a configured farm or a single word
@@ -207,8 +213,12 @@ const (
 	serverTargetHint = "; or use the URL of a server, with a dot or a port in its host"
 )
 
-// readRouteFarm reads route.farm or, for a route that rewrites the path, route.to.
+// readRouteFarm reads route.farm, route.split or, for a route that rewrites the path, route.to.
 func (p *parser) readRouteFarm(s *section, r *Route) (g rewriteTarget) {
+	if s.Get("split"); s.Has("split") {
+		p.readSplit(s, r)
+		return g
+	}
 	text, ok := s.String("to", exampleTo)
 	switch {
 	case !s.Has("to"):
@@ -359,7 +369,10 @@ func (p *parser) ensureImplicitFarm(g *rewriteTarget) string {
 
 // farmKey returns the key that names the farm of a route.
 func farmKey(s *section) string {
-	if s.Has("to") {
+	switch {
+	case s.Has("split"):
+		return "split"
+	case s.Has("to"):
 		return "to"
 	}
 	return "farm"
@@ -420,7 +433,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	if err := proxy.CheckAnswer(r.Answer, s.Has("redirect")); err != nil {
 		p.Wrong(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
 	}
-	if s.Has("farm") || s.Has("to") {
+	if s.Has(farmKey(s)) {
 		if r.respondsDirectly() {
 			p.Wrong(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
 				"which send no request to a member: remove one", farmKey(s))
@@ -432,6 +445,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	}
 	s.Get("farm") // mark as known, for spelling suggestions
 	s.Get("to")
+	s.Get("split")
 	for _, key := range balancingKeys {
 		if s.Has(key) && (key != "chain" || r.respondsDirectly()) {
 			p.Wrong(s.LineOf(key), "route.%s applies only to a route that names its farm: "+

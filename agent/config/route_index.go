@@ -9,7 +9,7 @@ import "fmt"
 type farmIndex struct {
 	numFarms, numRoutes int
 	positions           map[string]int  // in Config.Farm, by name
-	inRoutes            map[string]bool // the values of route.farm
+	inRoutes            map[string]bool // the farms of route.farm and route.split
 }
 
 // farmPosition returns the index in p.cfg.Farm of the first farm with that name, or -1.
@@ -30,15 +30,17 @@ func (p *parser) farmPosition(name string) int {
 	return -1
 }
 
-// isRouteFarm reports whether route.farm has that value in any route.
+// isRouteFarm reports whether route.farm or route.split names the farm in any route.
 func (p *parser) isRouteFarm(name string) bool {
 	ix := &p.farms
 	if ix.inRoutes == nil {
 		ix.inRoutes = map[string]bool{}
 	}
 	for ; ix.numRoutes < len(p.cfg.Route); ix.numRoutes++ {
-		if r := &p.cfg.Route[ix.numRoutes]; r.To == "" {
-			ix.inRoutes[r.Farm] = true
+		if r := &p.cfg.Route[ix.numRoutes]; r.To == "" || r.Split != nil {
+			for _, farm := range r.Farms() {
+				ix.inRoutes[farm] = true
+			}
 		}
 	}
 	return ix.inRoutes[name]

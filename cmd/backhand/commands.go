@@ -32,6 +32,7 @@ func commandGroups() []commandGroup {
 			drainCommand(),
 			undrainCommand(),
 			forgetCommand(),
+			splitCommand(),
 			reloadCommand(),
 			upgradeCommand(),
 			mirrorCommand(),

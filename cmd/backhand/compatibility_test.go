@@ -78,6 +78,8 @@ func checkMixedCluster(t *testing.T, released string) {
 			now.hasRulesFor(t, old.name)
 			if gossip == "" {
 				now.getsKeysAlone(t, keys, old.name)
+			} else {
+				checkSplitIsIgnored(t, now, old)
 			}
 		})
 	}
@@ -208,4 +210,46 @@ func (v *versioned) orders(t *testing.T, command string) {
 	if out, err := exec.Command(v.program, command, "--config", v.file).CombinedOutput(); err != nil {
 		t.Fatalf("%s of the %s agent: %v: %s", command, v.name, err, out)
 	}
+}
+
+// checkSplitIsIgnored overrides a split on the current agent. The released agent must be named in
+// the output, and must not count the resulting notes as malformed.
+func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
+	t.Helper()
+	text, err := os.ReadFile(current.file)
+	if err == nil {
+		const route = "[[route]]\npath = \"/split\"\nsplit = { web = 100, canary = 0 }\n"
+		err = os.WriteFile(current.file, append(text, route...), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	current.orders(t, "reload")
+	lab.Eventually(t, 15*time.Second, func() error {
+		out, err := exec.Command(current.program, "split", "/split", "web=100", "--config", current.file).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), released.name) {
+			return fmt.Errorf("split: %v: %s", err, out)
+		}
+		return nil
+	})
+	// Notes count as received, and follow at least once per second.
+	var first uint64
+	lab.Eventually(t, 30*time.Second, func() error {
+		view, err := agent.NewClient(released.dir).View(t.Context())
+		if err != nil {
+			return err
+		}
+		for _, rejected := range view.Beats.Rejected {
+			if rejected.Name == "malformed" && rejected.N > 0 {
+				t.Fatalf("the released agent counts %d malformed datagrams: %v", rejected.N, view.Findings)
+			}
+		}
+		if first == 0 {
+			first = view.Beats.Received
+		}
+		if n := view.Beats.Received - first; n < 6 {
+			return fmt.Errorf("the released agent has received only %d datagrams", n)
+		}
+		return nil
+	})
 }

@@ -79,6 +79,12 @@ to = "http://h1/{path.1}"
 inherit = true
 [[route]]
 host = "features.test"
+path = "/split"
+split = { h1 = 50, h2c = 50 }
+to = "/"
+inherit = true
+[[route]]
+host = "features.test"
 files = ["*.bak"]
 when = 'method == "GET"'
 answer = 404

@@ -155,7 +155,12 @@ const (
 
 // soakSites are the hosts and paths under which the origins' pages appear.
 var soakSites = []struct{ host, prefix string }{
-	{"h1.test", ""}, {"h2c.test", ""}, {featuresHost, ""}, {featuresHost, "/prefix"}, {featuresHost, "/captures"},
+	{"h1.test", ""},
+	{"h2c.test", ""},
+	{featuresHost, ""},
+	{featuresHost, "/prefix"},
+	{featuresHost, "/captures"},
+	{featuresHost, "/split"},
 }
 
 // exchange sends a random kind of request to a random site. Even if the client aborts, all that it

@@ -1,0 +1,129 @@
+package replicated
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+const (
+	// noteInterval is the mean time between notes. An agent skips its note if another one has just
+	// sent the same digest, so a cluster that agrees sends a few per second, whatever its size.
+	noteInterval = 500 * time.Millisecond
+	// syncPause limits the exchanges that notes can cause.
+	syncPause = 200 * time.Millisecond
+	// syncTimeout limits how long an unresponsive agent delays the exchanges with others.
+	syncTimeout = 3 * time.Second
+)
+
+// A digest is encoded as a version 1 note of package farm with a single record, of a type that
+// package farm and released agents skip. Readers ignore trailing bytes.
+//
+//	1, 32, remaining length (2), Config.ID, digest (8)
+var noteHeader = []byte{1, 32}
+
+const (
+	tableIDOffset = 4
+	noteSize      = 13
+)
+
+// IsNote reports whether a gossip note holds the digest of a table.
+func IsNote(b []byte) bool { return bytes.HasPrefix(b, noteHeader) }
+
+func (t *Table) appendNote(b []byte) []byte {
+	b = append(append(b, noteHeader...), 0, noteSize-tableIDOffset, t.cfg.ID)
+	return binary.BigEndian.AppendUint64(b, t.current.Load().digest)
+}
+
+// Hear processes a note for which IsNote is true, and ignores those of other tables. It neither
+// blocks nor retains the note.
+func (t *Table) Hear(from node.ID, note []byte) error {
+	switch {
+	case len(note) < noteSize:
+		return errors.New("malformed note: truncated digest")
+	case note[tableIDOffset] != t.cfg.ID:
+	case binary.BigEndian.Uint64(note[tableIDOffset+1:]) == t.current.Load().digest:
+		t.isAnnounced.Store(true)
+	default:
+		select {
+		case t.differing <- from:
+		default: // that node repeats its note
+		}
+	}
+	return nil
+}
+
+// Message is a request or response between two agents. The JSON keys are part of the protocol.
+type Message struct {
+	Buckets *[numBuckets]uint64 `json:"buckets,omitempty"` // in a request, asks for differences
+	Records []Record            `json:"entries,omitempty"`
+}
+
+// Serve responds to a message from an authenticated agent.
+func (t *Table) Serve(m Message) (Message, error) {
+	if err := t.Merge(m.Records...); err != nil || m.Buckets == nil {
+		return Message{}, err
+	}
+	c := t.current.Load()
+	return Message{Buckets: &c.buckets, Records: c.differingRecords(m.Buckets, time.Now())}, nil
+}
+
+// Sync fetches the newer entries of another agent, and then sends it those that it lacks. The
+// second step serves agents that cannot be called.
+func (t *Table) Sync(ctx context.Context, peer node.ID) error {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	theirs, err := t.cfg.Call(ctx, peer, Message{Buckets: &t.current.Load().buckets})
+	if err != nil {
+		return err
+	}
+	if err := t.Merge(theirs.Records...); err != nil || theirs.Buckets == nil {
+		return err
+	}
+	if records := t.current.Load().differingRecords(theirs.Buckets, time.Now()); len(records) > 0 {
+		_, err = t.cfg.Call(ctx, peer, Message{Records: records})
+	}
+	return err
+}
+
+// Run sends notes, drops expired entries and exchanges entries until ctx is done. It passes the
+// result of each exchange to report.
+func (t *Table) Run(ctx context.Context, report func(peer node.ID, err error)) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { t.sendNotes(ctx) })
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case peer := <-t.differing:
+			report(peer, t.Sync(ctx, peer))
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(syncPause):
+		}
+	}
+}
+
+func (t *Table) sendNotes(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.announce:
+			t.isAnnounced.Store(false)
+		case <-time.After(noteInterval/2 + rand.N(noteInterval)):
+		}
+		t.dropExpired(time.Now())
+		if !t.isAnnounced.Swap(false) && len(t.current.Load().entries) > 0 {
+			t.cfg.Tell(t.appendNote(nil))
+		}
+	}
+}

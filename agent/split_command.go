@@ -1,0 +1,272 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/channel"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/replicated"
+	"backhand/agent/internal/spelling"
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// SplitCommand changes or queries the shares of a route with a split.
+type SplitCommand struct {
+	Route  string `json:"route"`  // its name; in a query, "" selects all routes
+	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
+	Reset  bool   `json:"reset"`
+	User   string `json:"user"`
+}
+
+func (c SplitCommand) isQuery() bool { return c.Shares == "" && !c.Reset }
+
+// Check validates the command without knowing the routes.
+func (c SplitCommand) Check() (err error) {
+	switch {
+	case c.isQuery():
+	case c.Route == "":
+		err = errors.New("missing route: 'backhand split' lists the routes")
+	case c.Reset && c.Shares != "":
+		err = errors.New("a reset takes no shares")
+	case !c.Reset:
+		_, err = proxy.ParseSplit(c.Shares)
+	}
+	return err
+}
+
+// Split runs the command on all agents that can be reached, and returns the resulting state.
+func (c *Client) Split(ctx context.Context, cmd SplitCommand) (all []SplitReport, err error) {
+	err = c.call(ctx, http.MethodPost, "/split", cmd, &all)
+	return all, err
+}
+
+const (
+	// splitMessage is the channel message type with a splitQuery.
+	splitMessage = "split"
+
+	maxConcurrentSplitCalls = 64
+	splitCallTimeout        = 3 * time.Second
+	// splitCheckWait is how long a change waits for all agents once one has confirmed its route.
+	splitCheckWait = 500 * time.Millisecond
+)
+
+// splitQuery asks an agent for a splitAnswer. The JSON keys of both are part of the protocol.
+type splitQuery struct {
+	Route   string              `json:"route"`             // "" for all
+	Changes []replicated.Record `json:"changes,omitempty"` // to apply first
+}
+
+type splitAnswer struct {
+	Farms  []string               `json:"farms"`  // of all its routes
+	Splits map[string]proxy.Split `json:"splits"` // in the file, for all routes
+	// These cover only the routes of the query.
+	HasRoute bool                      `json:"has_route"` // with or without a split
+	Entries  []replicated.Record       `json:"entries"`
+	Traffic  map[string][]node.Traffic `json:"traffic"`
+}
+
+func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
+	if err := s.table.Merge(q.Changes...); err != nil {
+		return splitAnswer{}, err
+	}
+	cfg, now := s.agent.config.Load(), time.Now()
+	out := splitAnswer{Splits: map[string]proxy.Split{}, Traffic: map[string][]node.Traffic{}}
+	for _, r := range cfg.Route {
+		if s.agent.opt.Announce {
+			break // it accepts no clients
+		}
+		label := r.ProxyRoute().Label()
+		out.Farms, out.HasRoute = append(out.Farms, r.Farms()...), out.HasRoute || label == q.Route
+		if r.Split != nil {
+			out.Splits[label] = r.Split
+		}
+	}
+	slices.Sort(out.Farms)
+	out.Farms = slices.Compact(out.Farms)
+	selected := []string{q.Route}
+	if q.Route == "" {
+		selected = slices.Collect(maps.Keys(out.Splits))
+	}
+	for _, label := range selected {
+		if e, ok := s.table.Get(label); ok {
+			out.Entries = append(out.Entries, e.Record(now))
+		}
+		if out.Splits[label] != nil {
+			out.Traffic[label] = s.agent.metrics.RouteTraffic(label, now)
+		}
+	}
+	return out, nil
+}
+
+// splitResponse is the answer of one node, or the reason why there is none.
+type splitResponse struct {
+	node *node.Node
+	splitAnswer
+	err error
+}
+
+func (a *Agent) serveSplit(w http.ResponseWriter, r *http.Request) {
+	var c SplitCommand
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&c); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	reports, err := a.splits.execute(r.Context(), c)
+	if err != nil {
+		http.Error(w, node.Printable(err.Error()), http.StatusConflict)
+		return
+	}
+	writeJSON(w, reports)
+}
+
+// execute first asks all agents, in order to validate the command against their files and to learn
+// the version that it has to supersede. It then sends the change to each of them directly, so that
+// lost datagrams do not delay it.
+func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitReport, error) {
+	if err := c.Check(); err != nil {
+		return nil, err
+	}
+	shares, _ := proxy.ParseSplit(c.Shares) // nil for a query or a reset
+	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
+	responses := s.askAll(ctx, splitQuery{Route: c.Route}, confirms)
+	if err := s.checkCommand(c.Route, shares, responses); err != nil {
+		return nil, err
+	}
+	by := formatActor(c.User, s.agent.config.Load().Node.Name)
+	// The second round supersedes a change that only an agent with a late answer knew of.
+	for round := 0; round < 2 && !c.isQuery(); round++ {
+		e, err := s.table.Set(c.Route, shares.String(), by, 0)
+		if err != nil {
+			return nil, fmt.Errorf("cannot store the shares: %w", err)
+		}
+		responses = s.askAll(ctx, splitQuery{c.Route, []replicated.Record{e.Record(time.Now())}}, nil)
+		if latest, _ := s.table.Get(c.Route); latest.Version == e.Version {
+			break
+		}
+	}
+	return s.buildReports(c.Route, responses), nil
+}
+
+// listsFarms reports whether file exists and has every farm that shares names, even with 0.
+func listsFarms(file, shares proxy.Split) bool {
+	for farm := range shares {
+		if _, ok := file[farm]; !ok {
+			return false
+		}
+	}
+	return file != nil
+}
+
+// checkCommand rejects a route or shares that fit no load balancer, as they are probably mistyped.
+func (s *splitOverrides) checkCommand(route string, shares proxy.Split, responses []splitResponse) error {
+	var routes, farms, failures []string
+	for _, r := range responses {
+		if listsFarms(r.Splits[route], shares) {
+			return nil
+		}
+		routes, farms = slices.AppendSeq(routes, maps.Keys(r.Splits)), append(farms, r.Splits[route].Farms()...)
+		if r.err != nil {
+			failures = append(failures, fmt.Sprintf("%s (%v)", r.node.Name, r.err))
+		}
+	}
+	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.override(route) != nil {
+		return nil // an override can outlive its route
+	}
+	slices.Sort(routes)
+	slices.Sort(farms)
+	var problem string
+	switch suggestion := spelling.Nearest(route, routes); {
+	case len(farms) > 0:
+		problem = fmt.Sprintf("no load balancer has all of the farms %s in the split of route %q: "+
+			"choose among %s, or add the farm to route.split and reload",
+			strings.Join(shares.Farms(), ", "), route, strings.Join(slices.Compact(farms), ", "))
+	case len(routes) == 0:
+		problem = "no load balancer has a route with a split: " +
+			"write split = { web = 100, canary = 0 } in place of farm, and reload"
+	case suggestion != "":
+		problem = fmt.Sprintf("no route %q has a split (did you mean %q?)", route, suggestion)
+	default:
+		problem = fmt.Sprintf("no route %q has a split: use one of %s", route, joinTruncated(slices.Compact(routes)))
+	}
+	if len(failures) > 0 {
+		problem += "; could not ask " + joinTruncated(failures)
+	}
+	return errors.New(problem)
+}
+
+// askAll sends q to all agents, including this one, and merges the entries in their answers. Once
+// isEnough, which may be nil, holds for a response, the others have until splitCheckWait.
+func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
+	a, soon := s.agent, time.Now().Add(splitCheckWait)
+	ctx, cancel := context.WithTimeout(ctx, splitCallTimeout)
+	defer cancel()
+	peers := a.gossip.Matching(isCallable)
+	slices.SortFunc(peers, func(a, b *node.Node) int { return cmp.Compare(b.Stats.Dispatched, a.Stats.Dispatched) })
+	own := splitResponse{node: &node.Node{ID: a.state.id, Name: a.config.Load().Node.Name}}
+	own.splitAnswer, own.err = s.answer(q)
+	results, queue := make(chan splitResponse, 1+len(peers)), make(chan *node.Node, len(peers))
+	results <- own
+	for _, n := range peers {
+		queue <- n
+	}
+	close(queue)
+	for range min(len(peers), maxConcurrentSplitCalls) {
+		go func() {
+			for n := range queue {
+				results <- s.ask(ctx, n, q)
+			}
+		}()
+	}
+	var all []splitResponse
+	var entries []replicated.Record
+	for range 1 + len(peers) {
+		r := <-results
+		if isEnough != nil && isEnough(r) {
+			isEnough = nil
+			defer time.AfterFunc(time.Until(soon), cancel).Stop()
+		}
+		all, entries = append(all, r), append(entries, r.Entries...)
+	}
+	_ = s.table.Merge(entries...) // the reports show the agents that still differ
+	slices.SortStableFunc(all, func(a, b splitResponse) int { return strings.Compare(a.node.Name, b.node.Name) })
+	return all
+}
+
+// ask calls a peer. It calls a silent one too, because only its beats may be lost.
+func (s *splitOverrides) ask(ctx context.Context, n *node.Node, q splitQuery) splitResponse {
+	r := splitResponse{node: n}
+	isSilent := !isAlive(s.agent.snapshot.Load(), n, time.Now())
+	if isSilent {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, splitCheckWait)
+		defer cancel()
+	}
+	for tries := 1; ; tries++ { // the peer may be restarting or upgrading
+		r.err = s.agent.channel.Call(ctx, n, splitMessage, q, &r.splitAnswer)
+		if r.err == nil || errors.Is(r.err, channel.ErrNoKeys) || tries == 3 || !component.Sleep(ctx, splitRetryInterval) {
+			break
+		}
+	}
+	switch {
+	case r.err == nil:
+	case errors.Is(r.err, channel.ErrNoKeys):
+		r.err = errors.New("keys are not enforced, so run the command on that host too")
+	case n.State == node.Leaving:
+		r.err = errors.New("stopped; it catches up when it returns")
+	case isSilent:
+		r.err = errors.New("silent; it catches up when it returns")
+	case strings.HasSuffix(r.err.Error(), ": upgrade it"): // an unknown message type
+		r.err = errors.New("its version of backhand is too old for splits: upgrade it")
+	}
+	return r
+}

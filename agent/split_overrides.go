@@ -1,0 +1,282 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/channel"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/replicated"
+	"backhand/gossip/node"
+	"backhand/proxy"
+	"backhand/status"
+)
+
+const (
+	findingSplit = "split"
+
+	splitsFile        = "splits" // in state_dir
+	splitsTableID     = 1
+	splitsSyncMessage = "splits" // channel message type with a replicated.Message
+	maxSplitOverrides = 4096     // routes, including those that were reset
+
+	// A starting load balancer asks a few peers at a time for their overrides.
+	splitCatchUpPeers   = 4
+	splitCatchUpTimeout = time.Second
+	splitRetryInterval  = 100 * time.Millisecond
+
+	// splitSyncGrace is how long exchanges must fail before that is a finding.
+	splitSyncGrace = 10 * time.Second
+)
+
+// splitOverrides is the component that holds the shares set by 'backhand split'. Every agent stores
+// and passes on all overrides, whether or not it has their routes. The keys of the table are route
+// labels, and the values come from [proxy.Split.String].
+type splitOverrides struct {
+	component.Base
+	agent   *Agent
+	table   *replicated.Table
+	byRoute atomic.Pointer[map[string]*proxy.SplitOverride]
+	failure atomic.Pointer[splitSyncFailure] // nil after a successful exchange
+}
+
+// splitSyncFailure describes a series of failed exchanges.
+type splitSyncFailure struct {
+	first, last time.Time
+	peer        string
+	err         error
+}
+
+// initSplits loads the overrides and registers the handlers for other agents.
+func (a *Agent) initSplits() {
+	s := &splitOverrides{agent: a}
+	s.table = replicated.New(replicated.Config{
+		ID: splitsTableID, Self: a.state.id, MaxEntries: maxSplitOverrides,
+		BeginChange: func() (func(), error) {
+			if !a.upgradeMu.TryRLock() {
+				return nil, errUpgrading // the new process would miss the change
+			}
+			return a.upgradeMu.RUnlock, nil
+		},
+		Save: func(text string) { a.state.save(splitsFile, text) }, Changed: s.applyChanges,
+		Tell: func(note []byte) {
+			if a.channel.Enabled() {
+				_ = a.gossip.Tell(note) // gossip reports send errors as a finding
+			}
+		},
+		Call: s.callPeer,
+	})
+	a.state.mu.Lock()
+	readState(a.state, splitsFile, func(text string) (struct{}, error) { return struct{}{}, s.table.Load(text) }, a.log)
+	a.state.mu.Unlock()
+	s.publish()
+	anyNode := func(*node.Node) error { return nil }
+	channel.Handle(a.channel, splitsSyncMessage, anyNode,
+		func(_ *node.Node, m replicated.Message) (replicated.Message, error) { return s.table.Serve(m) })
+	channel.Handle(a.channel, splitMessage, anyNode,
+		func(_ *node.Node, q splitQuery) (splitAnswer, error) { return s.answer(q) })
+	a.splits = s
+}
+
+// errNotCallable is the result of an exchange with a node that has to call this one instead.
+var errNotCallable = errors.New("the node cannot be called")
+
+func (s *splitOverrides) callPeer(ctx context.Context, id node.ID, m replicated.Message) (response replicated.Message, err error) {
+	n := s.agent.nodeByID(id)
+	if n == nil || !isCallable(n) {
+		return response, errNotCallable
+	}
+	err = s.agent.channel.Call(ctx, n, splitsSyncMessage, m, &response)
+	return response, err
+}
+
+// isCallable reports whether an agent listens on the node's address.
+func isCallable(n *node.Node) bool { return !n.Direct && !n.Untrusted }
+
+// override implements proxy.Site.SplitOverride.
+func (s *splitOverrides) override(route string) *proxy.SplitOverride {
+	return (*s.byRoute.Load())[route]
+}
+
+// publish makes the table's entries available to requests. It skips values from a later version
+// that this one cannot read.
+func (s *splitOverrides) publish() {
+	all := map[string]*proxy.SplitOverride{}
+	for _, e := range s.table.List(time.Now()) {
+		if shares, err := proxy.ParseSplit(e.Value); err == nil {
+			all[e.Key] = &proxy.SplitOverride{Shares: shares, By: node.Printable(e.By)}
+		}
+	}
+	s.byRoute.Store(&all)
+}
+
+func (s *splitOverrides) applyChanges(changed []replicated.Entry) {
+	s.publish()
+	for _, e := range changed {
+		text := "route " + e.Key + ": " + e.Value
+		if e.Value == "" {
+			text += "reset to the configuration file"
+		}
+		s.agent.log.Info("executed a command", "command", "split", "route", node.Printable(e.Key),
+			"shares", node.Printable(e.Value), "reset", e.Value == "", "by", node.Printable(e.By))
+		s.agent.metrics.History().Add(status.Event{State: "split", Why: text, Who: e.By})
+	}
+}
+
+// sharesOf returns the shares in effect for all farms of a route with a split. If they come from
+// an override, it returns that too.
+func (s *splitOverrides) sharesOf(r config.Route) (proxy.Split, *proxy.SplitOverride) {
+	o := s.override(r.ProxyRoute().Label())
+	if o == nil || !r.Split.Allows(o.Shares) {
+		return r.Split, nil
+	}
+	return overriddenShares(r.Split, o.Shares), o
+}
+
+// overriddenShares returns the shares that an override gives to the farms in a file.
+func overriddenShares(file, override proxy.Split) proxy.Split {
+	shares := proxy.Split{}
+	for farm := range file {
+		shares[farm] = override[farm]
+	}
+	return shares
+}
+
+// splitRoutes returns the routes that have a split, by label.
+func splitRoutes(cfg *config.Config) map[string]config.Route {
+	all := map[string]config.Route{}
+	for _, r := range cfg.Route {
+		if r.Split != nil {
+			all[r.ProxyRoute().Label()] = r
+		}
+	}
+	return all
+}
+
+// withoutIdleSides returns cfg without the farms whose share is 0, which need no members.
+func (s *splitOverrides) withoutIdleSides(cfg *config.Config) *config.Config {
+	if len(splitRoutes(cfg)) == 0 {
+		return cfg
+	}
+	reduced := *cfg
+	reduced.Route = slices.Clone(cfg.Route)
+	for i, r := range cfg.Route {
+		reduced.Route[i].InheritedFarms = nil // their own routes list them
+		if r.Split != nil {
+			shares, _ := s.sharesOf(r)
+			shares = maps.Clone(shares)
+			maps.DeleteFunc(shares, func(_ string, percent int) bool { return percent == 0 })
+			reduced.Route[i].Split = shares
+		}
+	}
+	return &reduced
+}
+
+func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, error) {
+	return component.Change{Commit: func(*component.Group) {
+		if old != nil {
+			s.reportMaskedChanges(old, cfg)
+		} else if s.agent.handover == nil && len(splitRoutes(cfg)) > 0 {
+			s.catchUp(s.agent.runCtx)
+		}
+	}}, nil
+}
+
+// reportMaskedChanges reports new shares in the file that an override keeps from taking effect.
+// The override stays, because the load balancers would disagree until all have the new file.
+func (s *splitOverrides) reportMaskedChanges(old, cfg *config.Config) {
+	before := splitRoutes(old)
+	for label, r := range splitRoutes(cfg) {
+		if shares, o := s.sharesOf(r); o != nil && !maps.Equal(before[label].Split, r.Split) && !maps.Equal(shares, r.Split) {
+			text := fmt.Sprintf("route %s keeps %v until backhand split --reset; the file now has %v",
+				label, shares, r.Split)
+			s.agent.log.Warn(text)
+			s.agent.metrics.History().Add(status.Event{State: "split", Why: text})
+		}
+	}
+}
+
+// catchUp fetches the overrides before the first client is accepted, so that a load balancer that
+// was away sends no request to a farm that has been switched off meanwhile.
+func (s *splitOverrides) catchUp(ctx context.Context) {
+	a := s.agent
+	ctx, cancel := context.WithTimeout(ctx, splitCatchUpTimeout)
+	defer cancel()
+	for a.channel.Enabled() {
+		snap, now := a.snapshot.Load(), time.Now()
+		peers := a.gossip.Matching(func(n *node.Node) bool { return isCallable(n) && isAlive(snap, n, now) })
+		rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+		var wg sync.WaitGroup
+		var isDone atomic.Bool
+		for _, n := range peers[:min(len(peers), splitCatchUpPeers)] {
+			wg.Go(func() {
+				if s.table.Sync(ctx, n.ID) == nil {
+					isDone.Store(true)
+				}
+			})
+		}
+		if wg.Wait(); len(peers) == 0 || isDone.Load() || !component.Sleep(ctx, splitRetryInterval) {
+			return
+		}
+	}
+}
+
+func (s *splitOverrides) Run(ctx context.Context) { s.table.Run(ctx, s.recordExchange) }
+
+func (s *splitOverrides) recordExchange(peer node.ID, err error) {
+	switch now, old := time.Now(), s.failure.Load(); {
+	case err == nil:
+		s.failure.Store(nil)
+	case !errors.Is(err, errNotCallable):
+		f := &splitSyncFailure{first: now, last: now, peer: peer.Short(), err: err}
+		if n := s.agent.nodeByID(peer); n != nil {
+			f.peer = n.Name
+		}
+		if old != nil && now.Sub(old.last) < splitSyncGrace {
+			f.first = old.first
+		}
+		s.failure.Store(f)
+	}
+}
+
+// AddStatus reports the overrides that this load balancer cannot apply or may have missed.
+func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
+	routes := splitRoutes(s.agent.config.Load())
+	for _, label := range slices.Sorted(maps.Keys(routes)) {
+		if o, file := s.override(label), routes[label].Split; o != nil && !file.Allows(o.Shares) {
+			info.Findings = append(info.Findings, newFinding(findingSplit,
+				fmt.Sprintf("route %s ignores %v, set by %s, because it names a farm that is not in "+
+					"the file's split, %v", label, o.Shares, o.By, file),
+				"add the farm to route.split and reload, or run backhand split --reset"))
+		}
+	}
+	f := s.failure.Load()
+	if len(routes) > 0 && f != nil && f.last.Sub(f.first) >= splitSyncGrace && now.Sub(f.last) < splitSyncGrace {
+		info.Findings = append(info.Findings, component.NewFinding(findingSplit,
+			fmt.Sprintf("%s has other shares from backhand split, and they cannot be exchanged: %v",
+				f.peer, f.err),
+			"enforce keys on both hosts, and let them connect to each other's node.address", f.first))
+	}
+}
+
+// describeRoute adds the split of r, if any, to its status. The farm with the largest share stands
+// for the route.
+func (s *splitOverrides) describeRoute(to *status.Route, r config.Route) {
+	if r.Split == nil {
+		return
+	}
+	shares, o := s.sharesOf(r)
+	to.Split = &status.Split{Shares: shares, File: r.Split}
+	if o != nil {
+		to.Split.Overridden, to.Split.By = true, o.By
+	}
+	to.Farm = slices.MaxFunc(shares.Farms(), func(a, b string) int { return shares[a] - shares[b] })
+}

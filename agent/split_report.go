@@ -1,0 +1,130 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"backhand/agent/internal/replicated"
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// SplitReport is the state of a route with a split on all load balancers.
+type SplitReport struct {
+	Route    string          `json:"route"`
+	Override proxy.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
+	By       string          `json:"by,omitempty"`       // the operator who last set or reset it
+	Nodes    []SplitNode     `json:"load_balancers"`
+	Sides    []SplitSideLoad `json:"farms"`
+	// Unreached are the nodes that did not answer, but show no sign of being load balancers.
+	Unreached []string `json:"unreached_members,omitempty"`
+}
+
+// SplitNode is the state of a split on one load balancer.
+type SplitNode struct {
+	Name   string      `json:"name"`
+	Shares proxy.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
+	File   proxy.Split `json:"file,omitempty"`
+	// Problem says why the node has not confirmed the latest change. It is "" if it has.
+	Problem string `json:"problem,omitempty"`
+}
+
+// SplitSideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
+// balancers that answered. Latency is the time to the response headers.
+type SplitSideLoad struct {
+	Farm      string  `json:"farm"`
+	Rate      float64 `json:"requests_per_second"`
+	ErrorRate float64 `json:"error_ratio"` // from 0 to 1
+	P50       float64 `json:"p50_seconds"`
+	P99       float64 `json:"p99_seconds"`
+}
+
+// buildReports returns the report of one route or, for "", of all that have a split or an override.
+func (s *splitOverrides) buildReports(route string, responses []splitResponse) (all []SplitReport) {
+	routes := []string{route}
+	if route == "" {
+		routes = slices.Collect(maps.Keys(*s.byRoute.Load()))
+		for _, r := range responses {
+			routes = slices.AppendSeq(routes, maps.Keys(r.Splits))
+		}
+		slices.Sort(routes)
+	}
+	for _, route := range slices.Compact(routes) {
+		latest, _ := s.table.Get(route)
+		report := SplitReport{Route: route, By: latest.By, Sides: sumSides(route, responses), Nodes: []SplitNode{}}
+		report.Override, _ = proxy.ParseSplit(latest.Value) // nil after a reset
+		for _, r := range responses {
+			isRouted := func(side SplitSideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
+			switch {
+			case r.err != nil && !mayBeLoadBalancer(r.node):
+				report.Unreached = append(report.Unreached, r.node.Name)
+			case r.err != nil:
+				report.Nodes = append(report.Nodes, SplitNode{Name: r.node.Name, Problem: r.err.Error()})
+			case r.HasRoute || slices.ContainsFunc(report.Sides, isRouted): // not just other sites
+				report.Nodes = append(report.Nodes, describeSplitNode(route, latest, r))
+			}
+		}
+		all = append(all, report)
+	}
+	return all
+}
+
+// mayBeLoadBalancer reports whether a node serves no farm itself, or passes requests to others.
+func mayBeLoadBalancer(n *node.Node) bool {
+	isOtherFarm := func(d node.AccessDigest) bool {
+		return !slices.ContainsFunc(n.Services, func(s node.Service) bool { return node.FarmHash(s.Farm) == d.Farm })
+	}
+	return len(n.Services) == 0 || n.Stats.Dispatched > 0 || slices.ContainsFunc(n.Access, isOtherFarm)
+}
+
+func describeSplitNode(route string, latest replicated.Entry, r splitResponse) SplitNode {
+	file := r.Splits[route]
+	n := SplitNode{Name: r.node.Name, Shares: file, File: file}
+	value := ""
+	if i := slices.IndexFunc(r.Entries, func(e replicated.Record) bool { return e.Key == route }); i >= 0 {
+		value = r.Entries[i].Value
+	}
+	override, _ := proxy.ParseSplit(value) // nil after a reset
+	switch {
+	case file == nil:
+		n.Problem = "its file has no split in a route with this name"
+	case file.Allows(override):
+		n.Shares = overriddenShares(file, override)
+	case override != nil:
+		n.Problem = fmt.Sprintf("its file lists other farms, so it keeps %v", file)
+	}
+	if n.Problem == "" && value != latest.Value {
+		n.Problem = fmt.Sprintf("it has not received the latest change, and uses %v", n.Shares)
+	}
+	return n
+}
+
+// sumSides adds up the traffic of a route by farm.
+func sumSides(route string, responses []splitResponse) []SplitSideLoad {
+	sums := map[string]*node.TrafficSum{}
+	sumOf := func(farm string) *node.TrafficSum {
+		if sums[farm] == nil {
+			sums[farm] = new(node.TrafficSum)
+		}
+		return sums[farm]
+	}
+	for _, r := range responses {
+		for farm := range r.Splits[route] {
+			sumOf(farm)
+		}
+		for _, t := range r.Traffic[route] {
+			sumOf(t.Farm).Add(&t)
+		}
+	}
+	sides := []SplitSideLoad{}
+	for _, farm := range slices.Sorted(maps.Keys(sums)) {
+		sum := sums[farm]
+		side := SplitSideLoad{Farm: farm, Rate: sum.Requests, P50: sum.Wait(0.5).Seconds(), P99: sum.Wait(0.99).Seconds()}
+		if sum.Requests > 0 {
+			side.ErrorRate = sum.Errors / sum.Requests
+		}
+		sides = append(sides, side)
+	}
+	return sides
+}

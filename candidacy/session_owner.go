@@ -1,0 +1,16 @@
+package candidacy
+
+import "backhand/gossip/node"
+
+// SessionOwner returns the candidate or draining member of req.Farm in which a bySession step of
+// the chain finds the request's session, or nil. It does not run the chain.
+func (c *Chain) SessionOwner(req *Request) *node.Member {
+	for i := range c.steps {
+		if find := c.steps[i].findSessionOwner; find != nil {
+			if m := find(req, req.farm().Candidates); m != nil {
+				return m
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+
+	"backhand/agent"
+	"backhand/gossip/node"
+)
+
+func splitCommand() *cli.Command {
+	return &cli.Command{
+		Name: "split", Usage: "show or change the shares of a route's farms on all load balancers",
+		ArgsUsage: "[ROUTE [FARM=PERCENT ...]]",
+		Description: "ROUTE is the name of a route with split. The percentages must add up to 100, and " +
+			"omitted farms get 0. They replace the file's shares until --reset, also across reloads " +
+			"and restarts. A load balancer ignores shares for a farm that its own split does not " +
+			"list. Other hosts are affected only if keys are enforced.\n\n" +
+			"The output shows each load balancer's shares, and compares the farms over the last ten " +
+			"seconds. Without shares, nothing changes.",
+		Flags: agentClientFlags(
+			&cli.BoolFlag{Name: "reset", Usage: "return to the shares in the configuration files"},
+			&cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the shares"},
+			jsonFlag(),
+		),
+		Action: withArgs(0, math.MaxInt, runSplit),
+	}
+}
+
+func runSplit(c *cli.Context) error {
+	cmd := agent.SplitCommand{
+		Route: c.Args().First(), Shares: strings.Join(c.Args().Tail(), " "), Reset: c.Bool("reset"), User: currentUserName(),
+	}
+	hasShares := c.Args().Len() > 1
+	switch err := cmd.Check(); {
+	case hasShares && err != nil && strings.Contains(cmd.Route, "="),
+		!hasShares && !cmd.Reset && strings.HasSuffix(cmd.Route, "=100"):
+		return usagef("split: name the route before the shares; 'backhand split' lists the routes")
+	case err != nil:
+		return usagef("split: %v", err)
+	}
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	reports, err := client.Split(c.Context, cmd)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = printJSON(c.App.Writer, reports)
+	} else {
+		err = printSplitReports(c.App.Writer, reports, hasShares || cmd.Reset)
+	}
+	isUnconfirmed := func(r agent.SplitReport) bool {
+		return slices.ContainsFunc(r.Nodes, func(n agent.SplitNode) bool { return n.Problem != "" })
+	}
+	if err == nil && c.Bool("strict") && slices.ContainsFunc(reports, isUnconfirmed) {
+		return errors.New("not every load balancer has confirmed the shares")
+	}
+	return err
+}
+
+func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	line := func(cells ...string) {
+		for i := range cells {
+			cells[i] = node.Printable(cells[i])
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	for i, r := range reports {
+		if i > 0 {
+			line()
+		}
+		if r.Override != nil {
+			line(fmt.Sprintf("route %s: %v, set by %s", r.Route, r.Override, r.By))
+		} else {
+			line(fmt.Sprintf("route %s: the shares of the configuration file", r.Route))
+		}
+		for _, n := range r.Nodes {
+			line("  "+n.Name, describeSplitNode(n, r.Override != nil, isChange))
+		}
+		if len(r.Unreached) > 0 {
+			line("no answer from these web servers, which matters only if they have the route: " +
+				strings.Join(r.Unreached, ", "))
+		}
+		if len(r.Sides) == 0 {
+			line("no load balancer that answered has this split")
+			continue
+		}
+		line()
+		line("FARM", "REQUESTS/S", "ERRORS", "P50", "P99")
+		for _, s := range r.Sides {
+			if s.Rate == 0 {
+				line(s.Farm, "0", "-", "-", "-")
+				continue
+			}
+			line(s.Farm, fmt.Sprintf("%.1f", s.Rate), fmt.Sprintf("%.1f%%", 100*s.ErrorRate),
+				fmt.Sprintf("%.1f ms", 1000*s.P50), fmt.Sprintf("%.1f ms", 1000*s.P99))
+		}
+	}
+	return w.Flush()
+}
+
+func describeSplitNode(n agent.SplitNode, isOverridden, isChange bool) string {
+	text, failure := n.Shares.String(), "not confirmed: "
+	if isOverridden {
+		text += fmt.Sprintf(" (file: %v)", n.File)
+	}
+	if isChange {
+		text, failure = "applied "+text, "not applied: "
+	}
+	if n.Problem != "" {
+		return failure + n.Problem
+	}
+	return text
+}

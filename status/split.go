@@ -1,0 +1,60 @@
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Split describes how a route divides its clients between farms. The maps are read-only, and hold
+// percentages by farm.
+type Split struct {
+	Shares     map[string]int `json:"shares"` // in effect
+	File       map[string]int `json:"file"`   // as configured
+	Overridden bool           `json:"overridden"`
+	By         string         `json:"by,omitempty"` // the operator who set the override
+}
+
+// label returns text such as "canary 5%, web 95%". It names the operator of an override.
+func (s *Split) label() string {
+	farms := slices.Sorted(maps.Keys(s.Shares))
+	for i, farm := range farms {
+		farms[i] = fmt.Sprintf("%s %d%%", farm, s.Shares[farm])
+	}
+	text := strings.Join(farms, ", ")
+	if s.Overridden {
+		text += " (override by " + s.By + ")"
+	}
+	return sanitize(text)
+}
+
+// splitMetrics exports the shares of routes. They are configured, so no limit is needed.
+type splitMetrics struct{ share, overridden *prometheus.Desc }
+
+func newSplitMetrics() *splitMetrics {
+	return &splitMetrics{
+		share: prometheus.NewDesc("backhand_split_share",
+			"Share of a route's clients that its split assigns to the farm, from 0 to 1.",
+			[]string{"route", "farm"}, nil),
+		overridden: prometheus.NewDesc("backhand_split_overridden",
+			"1 if the route's shares come from backhand split, 0 if from the configuration file.",
+			[]string{"route"}, nil),
+	}
+}
+
+func (s *splitMetrics) descs() []*prometheus.Desc { return []*prometheus.Desc{s.share, s.overridden} }
+
+func (s *splitMetrics) collect(e *metricEmitter, routes []Route) {
+	for _, r := range routes {
+		if r.Split == nil {
+			continue
+		}
+		e.gauge(s.overridden, boolToFloat(r.Split.Overridden), routeLabel(r.Name))
+		for farm, percent := range r.Split.Shares {
+			e.gauge(s.share, float64(percent)/100, routeLabel(r.Name), sanitize(farm))
+		}
+	}
+}
