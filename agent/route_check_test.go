@@ -54,6 +54,8 @@ func TestLostMemberWarnings(t *testing.T) {
 		{"{path='/', farm='static'}", gossip, `"static"`},
 		{"{path='/', farm='local'}", gossip, `"local"`},
 		{blue, "", `"blue"`},
+		{"{path='/', split={blue=95, gren=5}}", gossip, `did you mean "green"?`},
+		{"{path='/', split={blue=100, canary=0}}", gossip, ""},
 		{"{path='/', farm='green'}", gossip, ""},
 		{"{path='/', farm='unlisted'}", gossip, ""},
 		{"{path='/', farm='new'}", farmOfOne("new", "http://127.0.0.1:1"), ""},

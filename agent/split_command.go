@@ -26,6 +26,7 @@ type SplitCommand struct {
 	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
 	Reset  bool   `json:"reset"`
 	User   string `json:"user"`
+	Force  bool   `json:"force"` // apply shares even if none of their farms has a member
 }
 
 func (c SplitCommand) isQuery() bool { return c.Shares == "" && !c.Reset }
@@ -71,6 +72,7 @@ type splitAnswer struct {
 	Splits map[string]proxy.Split `json:"splits"` // in the file, for all routes
 	// These cover only the routes of the query.
 	HasRoute bool                      `json:"has_route"` // with or without a split
+	Empty    []string                  `json:"empty"`     // the farms without an available member
 	Entries  []replicated.Record       `json:"entries"`
 	Traffic  map[string][]node.Traffic `json:"traffic"`
 }
@@ -104,8 +106,32 @@ func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
 		if out.Splits[label] != nil {
 			out.Traffic[label] = s.agent.metrics.RouteTraffic(label, now)
 		}
+		for farm := range out.Splits[label] {
+			if !hasAvailableMember(s.agent.snapshot.Load(), farm) {
+				out.Empty = append(out.Empty, farm)
+			}
+		}
 	}
 	return out, nil
+}
+
+func hasAvailableMember(s *node.Snapshot, farm string) bool {
+	f := s.Farm(farm)
+	return f != nil && (f.Others.Candidates > 0 ||
+		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return unavailableReason(f, m, s.Taken) == "" }))
+}
+
+// checkMembers rejects shares with which a load balancer would have no member for the route.
+func checkMembers(route string, shares proxy.Split, responses []splitResponse) error {
+	used := slices.DeleteFunc(shares.Farms(), func(farm string) bool { return shares[farm] == 0 })
+	for _, r := range responses {
+		hasMembers := func(farm string) bool { return !slices.Contains(r.Empty, farm) }
+		if r.Splits[route].Allows(shares) && !slices.ContainsFunc(used, hasMembers) {
+			return fmt.Errorf("nothing was changed, because %s has no available member of %s: "+
+				"start one, or use --force", r.node.Name, strings.Join(used, " or "))
+		}
+	}
+	return nil
 }
 
 // splitResponse is the answer of one node, or the reason why there is none.
@@ -140,6 +166,9 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
 	responses := s.askAll(ctx, splitQuery{Route: c.Route}, confirms)
 	if err := s.checkCommand(c.Route, shares, responses); err != nil {
+		return nil, err
+	}
+	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force {
 		return nil, err
 	}
 	by := formatActor(c.User, s.agent.config.Load().Node.Name)

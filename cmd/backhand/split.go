@@ -28,6 +28,7 @@ func splitCommand() *cli.Command {
 		Flags: agentClientFlags(
 			&cli.BoolFlag{Name: "reset", Usage: "return to the shares in the configuration files"},
 			&cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the shares"},
+			&cli.BoolFlag{Name: "force", Usage: "apply the shares even if their farms have no available member"},
 			jsonFlag(),
 		),
 		Action: withArgs(0, math.MaxInt, runSplit),
@@ -37,6 +38,7 @@ func splitCommand() *cli.Command {
 func runSplit(c *cli.Context) error {
 	cmd := agent.SplitCommand{
 		Route: c.Args().First(), Shares: strings.Join(c.Args().Tail(), " "), Reset: c.Bool("reset"), User: currentUserName(),
+		Force: c.Bool("force"),
 	}
 	hasShares := c.Args().Len() > 1
 	switch err := cmd.Check(); {
