@@ -255,6 +255,11 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 		}
 	}
 	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return e.round-f.round > node.SilentBeats })
+	if state := b.Node.Deployment; len(state) > 0 {
+		if e.nextDeployment = e.deployment; !slices.Equal(e.deployment, state) {
+			e.nextDeployment = slices.Clone(state)
+		}
+	}
 	e.seenParts |= partBit(b.Part)
 	whole := e.seenParts == partBit(e.parts)<<1-1
 	t.mergeTraffic(e, b, whole)

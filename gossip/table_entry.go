@@ -27,6 +27,7 @@ type tableEntry struct {
 	direct         bool
 	acme           bool
 	reportsTraffic bool
+	deploys        bool
 	leaving        bool // irreversible until the node restarts
 	wantDetail     bool // in focus: the next beat fills in detail
 
@@ -34,6 +35,10 @@ type tableEntry struct {
 	keys                    []node.KeyMark // shared with other nodes; read-only
 	farms                   []farmEntry
 	traffic                 []trafficEntry
+
+	// deployment is from the last complete sequence, so the farms and labels are at least as new.
+	// Both are read-only.
+	deployment, nextDeployment []byte
 
 	lastEncrypted   beatID // zero if no beat was encrypted
 	lastEncryptedAt time.Time
@@ -72,7 +77,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 	e.state, e.keyID, e.tls, e.direct = n.State, n.Key, n.TLS, n.Direct
 	e.name, e.acme = n.Name, n.ACME
 	e.speed, e.load, e.dispatched = n.Stats.Speed, n.Stats.Load1, n.Stats.Dispatched
-	e.reportsTraffic = n.Counts
+	e.reportsTraffic, e.deploys, e.nextDeployment = n.Counts, n.Deploys, nil
 	if e.keyID != 0 {
 		e.lastEncrypted, e.lastEncryptedAt = e.lastBeat, at
 	}
@@ -91,7 +96,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		routes := e.detail.RouteDigests
 		*e.detail = *n
 		e.detail.RouteDigests = routes
-		e.detail.Traffic, e.detail.Access = nil, access
+		e.detail.Traffic, e.detail.Access, e.detail.Deployment = nil, access, nil
 		e.detail.Labels, e.detail.Release, e.detail.Services, e.detail.Keys = labels, release, nil, nil
 	}
 }
@@ -128,6 +133,7 @@ func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
 		Interval: e.interval, Stats: node.Stats{Speed: e.speed, Load1: e.load, Dispatched: e.dispatched},
 		Heard: e.receivedAt, SampleAge: e.sampleAge, From: e.from, Key: e.keyID, Keys: e.keys, Counts: e.reportsTraffic, Name: e.name, ACME: e.acme,
+		Deploys: e.deploys, Deployment: e.deployment,
 	}
 }
 
@@ -142,6 +148,7 @@ func (e *tableEntry) publishedNode(id node.ID) *node.Node {
 	} else {
 		*n = *e.detail
 		n.Heard, n.From, n.State, n.Keys = e.receivedAt, e.from, e.state, e.keys
+		n.Deployment = e.deployment
 	}
 	n.Services = e.appendServices(make([]node.Service, 0, len(e.farms)))
 	n.Traffic = e.appendTraffic(nil)
@@ -188,6 +195,7 @@ func (e *tableEntry) allocFarm() *farmEntry {
 
 // finishSequence sorts the farms of a complete sequence and drops those that it did not mention.
 func (e *tableEntry) finishSequence() {
+	e.deployment = e.nextDeployment
 	e.farms = slices.DeleteFunc(e.farms, func(f farmEntry) bool { return f.round != e.round })
 	slices.SortFunc(e.farms, func(a, b farmEntry) int { return int(a.position) - int(b.position) })
 }

@@ -88,6 +88,11 @@ var findingKinds = []findingKind{
 		fix: "Check the application on that member.",
 	},
 	{
+		name:    "deployment",
+		meaning: "`backhand deploy` failed on this host, which stays drained and stops the other hosts.",
+		fix:     "[Deploy](deploying.md#when-a-host-fails) here again, or run `backhand undrain`.",
+	},
+	{
 		name:    "error_page",
 		meaning: "The file of an error page is unreadable or too large, so the page is not used.",
 		fix:     "Fix the file. See [error pages](error-pages.md).",

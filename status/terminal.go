@@ -37,6 +37,7 @@ func memberColumns() []textColumn {
 		{"HOSTNAME", false, 0, row(Row.nameCell)},
 		{"FARM", false, 3, row(func(r Row) string { return orMissing(r.Farm) })},
 		{"STATE", false, 0, row(func(r Row) string { return string(r.State) })},
+		{"VERSION", false, 2, row(func(r Row) string { return orMissing(r.versionLabel()) })},
 		{"CANDIDATE", false, 1, row(Row.candidateCell)},
 		{"AGE", true, 1, row(Row.ageCell)},
 		{"KEY", false, 4, row(Row.keyCell)},
@@ -134,11 +135,12 @@ func (v *View) memberTable() textTable {
 	has := map[string]bool{"KEY": v.Keys != nil}
 	for _, r := range v.Rows {
 		has["ZONE, LABELS"] = has["ZONE, LABELS"] || r.zoneAndLabelsCell() != ""
+		has["VERSION"] = has["VERSION"] || r.versionLabel() != ""
 		has["FLAGS"] = has["FLAGS"] || r.flagsCell() != ""
 		has["PUSHED"] = has["PUSHED"] || len(r.Stats) > 0
 	}
 	g := textTable{columns: memberColumns()}
-	for _, title := range []string{"KEY", "FLAGS", "PUSHED", "ZONE, LABELS"} {
+	for _, title := range []string{"VERSION", "KEY", "FLAGS", "PUSHED", "ZONE, LABELS"} {
 		if !has[title] {
 			g.columns = slices.DeleteFunc(g.columns, func(c textColumn) bool { return c.title == title })
 		}

@@ -177,6 +177,9 @@ func newService(s *node.Service) *Service {
 	}
 }
 
+// versionLabel returns the version of the member's application, as set by 'backhand deploy'.
+func (r Row) versionLabel() string { return r.Labels["version"] }
+
 // zoneAndLabelsCell returns text such as "zone north, weight 2, gpu, rack=r1", or "".
 func (r Row) zoneAndLabelsCell() string {
 	var words []string

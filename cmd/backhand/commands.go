@@ -31,6 +31,7 @@ func commandGroups() []commandGroup {
 			doctorCommand(),
 			drainCommand(),
 			undrainCommand(),
+			deployCommand(),
 			forgetCommand(),
 			splitCommand(),
 			reloadCommand(),

@@ -34,10 +34,7 @@ func drainCommand() *cli.Command {
 				Name: "wait", Aliases: []string{"w"},
 				Usage: "wait until the node has no requests in flight and no new ones for one beat",
 			},
-			&cli.DurationFlag{
-				Name: "timeout", Value: 10 * time.Minute,
-				Usage: "stop waiting after `DURATION` and exit with 1; 0s waits forever",
-			},
+			waitTimeoutFlag(),
 		),
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			return runDrainOrUndrain(c, "draining: load balancers no longer choose %s\n")
@@ -49,8 +46,22 @@ func undrainCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "undrain",
 		Usage: "put a draining node back in service", ArgsUsage: "[NODE]", Description: nodeArgumentHelp,
-		Flags:  agentClientFlags(reasonFlag()),
+		Flags: agentClientFlags(
+			reasonFlag(),
+			&cli.BoolFlag{
+				Name: "wait", Aliases: []string{"w"},
+				Usage: "wait until the node's web servers pass their health checks",
+			},
+			waitTimeoutFlag(),
+		),
 		Action: withArgs(0, 1, func(c *cli.Context) error { return runDrainOrUndrain(c, "up: load balancers can choose %s again\n") }),
+	}
+}
+
+func waitTimeoutFlag() cli.Flag {
+	return &cli.DurationFlag{
+		Name: "timeout", Value: 10 * time.Minute,
+		Usage: "stop waiting after `DURATION` and exit with 1; 0s waits forever",
 	}
 }
 
@@ -81,7 +92,7 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	case c.Args().Present() && name == "": // an unset shell variable must not drain this host
 		return usagef("%s: the node name is empty", c.Command.Name)
 	case c.IsSet("timeout") && !c.Bool("wait"):
-		return usagef("drain: --timeout requires --wait")
+		return usagef("%s: --timeout requires --wait", c.Command.Name)
 	}
 	if err := validateReasonFlag(c); err != nil {
 		return err
@@ -94,8 +105,17 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	if err != nil {
 		return err
 	}
+	undrain := c.Command.Name == "undrain"
+	if undrain && c.Bool("wait") {
+		if err := waitUntilHealthy(c, a, s); err != nil {
+			return err
+		}
+	} else if undrain && s.Unhealthy != "" {
+		fmt.Fprintf(c.App.ErrWriter, "backhand: warning: %s gets no requests until it is healthy "+
+			"(%s); --wait waits for that\n", s.Name, s.Unhealthy)
+	}
 	fmt.Fprintf(c.App.Writer, successFormat, cmp.Or(node.Printable(name), "this node"))
-	if !c.Bool("wait") {
+	if undrain || !c.Bool("wait") {
 		return nil
 	}
 	return waitUntilIdle(c, a, s)
@@ -160,6 +180,48 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing) error {
 				"event stream counts until it ends", formatDuration(limit), busy)
 		case settled && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
+			lastReport = time.Now()
+		}
+	}
+}
+
+// healthyIntervals is how many health check intervals a node must stay healthy. An origin that has
+// just stopped counts as up for two more checks, and the result takes up to one beat to arrive.
+const healthyIntervals = 3
+
+// waitUntilHealthy polls until the node is up and its origins have been healthy for a while.
+func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
+	if s.Interval == 0 {
+		return fmt.Errorf("%s is undrained, but --wait is not possible: the running agent is older "+
+			"than this binary", s.Name)
+	}
+	began, limit := time.Now(), c.Duration("timeout")
+	healthySince, lastReport, beats := began, began, 0
+	for {
+		time.Sleep(100 * time.Millisecond)
+		before := s.Beat
+		var err error
+		if s, err = a.Command(c.Context, agent.Command{Node: s.ID}); err != nil {
+			return err
+		}
+		if s.Beat != before {
+			beats++
+		}
+		problem := s.Unhealthy
+		if s.State != node.Up.String() {
+			problem = "it is " + s.State
+		}
+		if problem != "" {
+			healthySince, beats = time.Now(), 0
+		}
+		switch {
+		case beats >= healthyIntervals && time.Since(healthySince).Seconds() >= healthyIntervals*s.Interval:
+			return nil
+		case limit != 0 && time.Since(began) > limit:
+			return fmt.Errorf("timed out after %s: %s is undrained but not in service: %s",
+				formatDuration(limit), s.Name, cmp.Or(problem, "too few health checks have passed"))
+		case problem != "" && time.Since(lastReport) > 10*time.Second:
+			fmt.Fprintf(c.App.ErrWriter, "waiting: %s is not in service: %s\n", s.Name, problem)
 			lastReport = time.Now()
 		}
 	}

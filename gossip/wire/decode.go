@@ -37,8 +37,8 @@ func NewParser(cluster Hash) *Parser {
 }
 
 // Parse decodes one datagram into beat, reusing the memory of its Services (and their Pushed),
-// Labels, Traffic, Access and Keys. It neither retains nor modifies b. An encrypted body is
-// authenticated with the key named in the header before it is parsed; in mode [Enforce],
+// Labels, Traffic, Access, Deployment and Keys. It neither retains nor modifies b. An encrypted
+// body is authenticated with the key named in the header before it is parsed; in mode [Enforce],
 // unencrypted bodies are never parsed. Errors match one of the Err variables, and leave beat
 // undefined.
 //
@@ -81,7 +81,10 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	}
 	beat.Parts = min(beat.Parts, MaxParts) // later parts are rejected above
 	services, labels, keys := beat.Node.Services[:0], beat.Node.Labels[:0], beat.Node.Keys[:0]
-	beat.Node = node.Node{Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0], RouteDigests: beat.Node.RouteDigests[:0]}
+	beat.Node = node.Node{
+		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0],
+		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0],
+	}
 	block := r.readBlock()
 	p.parseNodeBlock(&block, &beat.Node)
 	r.inheritError(&block)
@@ -132,6 +135,8 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 			readLoad(&block, beat.Node.Services)
 		case kind == extAccess:
 			readAccess(&block, &beat.Node)
+		case kind == extDeployment:
+			readDeployment(&block, &beat.Node)
 		case kind == extRoutes:
 			readRoutes(&block, &beat.Node)
 		case kind == extPushedStats:
@@ -147,7 +152,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	n.State, n.VersionMin, n.VersionMax = node.State(r.u8()), r.u8(), r.u8()
 	flags := r.u8()
 	n.TLS, n.Direct, n.ACME = flags&tlsBit != 0, flags&directBit != 0, flags&acmeBit != 0
-	n.Counts = flags&reportsTrafficBit != 0
+	n.Counts, n.Deploys = flags&reportsTrafficBit != 0, flags&deploysBit != 0
 	n.ConfigHash = r.u64()
 	st := &n.Stats
 	st.CPUs = int(r.u16())

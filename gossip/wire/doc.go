@@ -52,7 +52,7 @@
 //	40   1  state: 1 up, 2 draining, 3 leaving; readers treat any other value as draining
 //	41   1  lowest version that the agent supports, at least 1
 //	42   1  highest version
-//	43   1  flags: bit 0 TLS, bit 1 direct (announce-only), bit 2 ACME, bits 3 and 4 see below
+//	43   1  flags: bit 0 TLS, bit 1 direct (announce-only), bit 2 ACME, bits 3 to 5 see below
 //	44   8  hash of the configuration
 //	52   2  CPUs, at least 1
 //	54   8  speed of one CPU, metric
@@ -160,6 +160,10 @@
 //
 //	4  [backhand/gossip/node.FarmHash] of its name
 //	2  digest of the access rules that apply to it; 0 if there are none
+//
+// Type 8 holds at most 576 bytes with the node's state in deployments, which package
+// agent/internal/rollout defines. It is in any one part that has room, and is omitted if empty.
+// Agents that support it set bit 5 at offset 43 of the node block.
 //
 // Type 9 has digests of a load balancer's routes, in at most 700 bytes and in any one part that has
 // room. Its sites are divided into 64 buckets:

@@ -36,6 +36,7 @@ const (
 	acmeBit           = 1 << 2
 	stateReasonBit    = 1 << 3
 	reportsTrafficBit = 1 << 4
+	deploysBit        = 1 << 5
 	readyBit          = 1 << 0
 )
 
@@ -63,6 +64,7 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	if len(dst)-first > MaxParts {
 		dst = appendParts(dst[:first], n, cluster, key, false)
 	}
+	dst = appendDeployment(dst, first, n, cluster, key)
 	dst = appendRelease(dst, first, n, cluster, key)
 	dst = appendAccess(dst, first, n, cluster, key)
 	dst = appendTraffic(dst, first, n, cluster, key)
@@ -160,6 +162,9 @@ func validateNode(n *node.Node) error {
 			n.VersionMax)
 	case n.Interval < MinInterval || n.Interval > MaxInterval:
 		return fmt.Errorf("beat of %q: the interval is %v, want %v to %v", n.Name, n.Interval, MinInterval, MaxInterval)
+	case len(n.Deployment) > maxDeploymentSize:
+		return fmt.Errorf("beat of %q: the deployment state has %d bytes, want at most %d", n.Name,
+			len(n.Deployment), maxDeploymentSize)
 	case len(n.Services) > node.MaxFarms:
 		return fmt.Errorf("beat of %q: it serves %d farms, want at most %d", n.Name, len(n.Services), node.MaxFarms)
 	}
@@ -212,6 +217,7 @@ func appendNode(b []byte, n *node.Node) []byte {
 	b = appendDuration(b, n.Interval, time.Millisecond)
 	hasStateReason := (n.By != "" || n.Why != "") && len(n.Name) <= maxNameWithStateReason
 	flags := bitIf(n.TLS, tlsBit) | bitIf(n.Direct, directBit) | bitIf(n.ACME, acmeBit) | bitIf(hasStateReason, stateReasonBit) | bitIf(n.Counts, reportsTrafficBit)
+	flags |= bitIf(n.Deploys, deploysBit)
 	b = append(b, byte(n.State), n.VersionMin, n.VersionMax, flags)
 	b = be.AppendUint64(b, n.ConfigHash)
 	b = be.AppendUint16(b, uint16(min(max(st.CPUs, 1), math.MaxUint16)))

@@ -1,0 +1,114 @@
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// recordAcks remembers the peers that have acknowledged the step. Their later beats need not repeat
+// the token, because the gossip table never goes back to an older beat.
+func (h *Host) recordAcks(v *View) {
+	if h.token == 0 {
+		return
+	}
+	// An older agent acknowledges nothing. After the time in which it would take this node for
+	// silent, it has either received the step or stopped using the node.
+	var legacyDelay time.Duration
+	if h.Step == Stopping || h.Step == Returning {
+		legacyDelay = v.Silence
+	}
+	for _, p := range v.Peers {
+		if slices.Contains(p.Beat.Acks, h.token) || p.Legacy && p.Heard.Sub(h.since) > legacyDelay {
+			h.acked[p.ID] = true
+		}
+	}
+}
+
+// dependsOn reports whether the step needs the acknowledgment of p. The steps of the queue include
+// the load balancers, so that the host is not drained in vain.
+func (h *Host) dependsOn(p *Peer, v *View) bool {
+	return p.maySend() || h.Step.IsQueued() && p.isMember(v.Farms)
+}
+
+// isSilent reports whether the silence of p stops the step. In the queue, an earlier acknowledgment
+// is not enough, because the peer may have failed since.
+func (h *Host) isSilent(p *Peer, v *View) bool {
+	return p.Silent && h.dependsOn(p, v) && (h.Step.IsQueued() || !h.acked[p.ID])
+}
+
+// describeSilentPeers names the silent peers that stop the step, or returns "".
+func (h *Host) describeSilentPeers(v *View) string {
+	var silent []string
+	argument := ""
+	for _, p := range v.Peers {
+		if !h.isSilent(&p, v) {
+			continue
+		}
+		silent, argument = append(silent, p.Name), p.Name
+		if slices.ContainsFunc(v.Peers, func(q Peer) bool { return q.Name == p.Name && q.ID != p.ID }) {
+			argument = p.ID
+		}
+	}
+	if silent == nil {
+		return ""
+	}
+	if len(silent) > 1 {
+		argument = "NODE"
+	}
+	return fmt.Sprintf("%s silent and may still be deploying or sending requests: restore contact "+
+		"or, for a host that is gone, run 'backhand forget %s' here", subject(silent), argument)
+}
+
+// describeMissingAcks says which peers the step is waiting for, or returns "" if none.
+func (h *Host) describeMissingAcks(v *View) string {
+	if text := h.describeSilentPeers(v); text != "" {
+		return text
+	}
+	var missing []string
+	for _, p := range v.Peers {
+		if h.dependsOn(&p, v) && !h.acked[p.ID] {
+			missing = append(missing, p.Name)
+		}
+	}
+	if missing == nil {
+		return ""
+	}
+	return "no acknowledgment yet from " + JoinNames(missing)
+}
+
+// LegacyPeers returns the names of the members and load balancers that do not know deployments.
+func (v *View) LegacyPeers() (names []string) {
+	for _, p := range v.Peers {
+		if p.Legacy && (p.maySend() || p.isMember(v.Farms)) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// maxListedNames is the number of names in one message.
+const maxListedNames = 8
+
+// JoinNames returns a sorted and abbreviated list.
+func JoinNames(names []string) string {
+	names = slices.Sorted(slices.Values(names))
+	if more := len(names) - maxListedNames; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+// subject returns the names followed by "is" or "are".
+func subject(names []string) string {
+	if len(names) == 1 {
+		return names[0] + " is"
+	}
+	return JoinNames(names) + " are"
+}
+
+// joinReasons joins the reasons that are not empty.
+func joinReasons(reasons ...string) string {
+	return strings.Join(slices.DeleteFunc(reasons, func(s string) bool { return s == "" }), "; ")
+}

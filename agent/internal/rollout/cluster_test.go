@@ -1,0 +1,166 @@
+package rollout
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// The model cluster sends one beat per node and tick.
+const (
+	tickLength  = time.Second
+	silentTicks = 6
+	expiryTicks = 40
+)
+
+// modelNode is an agent. A node without farms is a load balancer.
+type modelNode struct {
+	name      string
+	farms     []string
+	unhealthy []string
+	drained   bool // by hand
+	legacy    bool
+	side      int // of a partition
+	host      *Host
+	roster    *Roster
+	table     map[string]modelBeat
+}
+
+type modelBeat struct {
+	peer     Peer
+	sequence int
+	due      int // tick of arrival
+	to       *modelNode
+}
+
+type modelCluster struct {
+	t        *testing.T
+	rand     *rand.Rand
+	nodes    []*modelNode
+	ticks    int
+	inFlight []modelBeat
+	loss     float64
+	maxDelay int // in ticks
+	noKeys   bool
+	busy     bool // origins have requests
+}
+
+// newCluster returns a load balancer n0 and members n1, n2 and so on, which know each other.
+func newCluster(t *testing.T, seed uint64, farms ...[]string) *modelCluster {
+	c := &modelCluster{t: t, rand: rand.New(rand.NewPCG(seed, 0))}
+	for _, f := range append([][]string{nil}, farms...) {
+		c.addNode(f)
+	}
+	c.run(2)
+	return c
+}
+
+var web = []string{"web"}
+
+func (c *modelCluster) addNode(farms []string) *modelNode {
+	n := &modelNode{
+		name: fmt.Sprint("n", len(c.nodes)), farms: farms, roster: new(Roster), table: map[string]modelBeat{},
+	}
+	n.host = NewHost(n.name, Record{}, c.rand.Uint64, c.now())
+	c.nodes = append(c.nodes, n)
+	return n
+}
+
+func (c *modelCluster) now() time.Time {
+	return time.Unix(0, 0).Add(time.Duration(c.ticks) * tickLength)
+}
+
+func (c *modelCluster) begin(n *modelNode, r Request) {
+	r.ID, r.MaxOut = c.rand.Uint64(), max(r.MaxOut, 1)
+	n.host.Begin(r, n.drained, c.now())
+}
+
+// restart leaves n with only the state that an agent has on disk.
+func (c *modelCluster) restart(n *modelNode) {
+	var record Record
+	text, _ := json.Marshal(n.host.Record)
+	if err := json.Unmarshal(text, &record); err != nil {
+		c.t.Fatal(err)
+	}
+	n.host = NewHost(n.name, record, c.rand.Uint64, c.now())
+	n.roster, n.table = NewRoster(n.roster.List()), map[string]modelBeat{}
+}
+
+func (c *modelCluster) run(ticks int) {
+	for range ticks {
+		c.tick()
+	}
+}
+
+func (c *modelCluster) tick() {
+	c.ticks++
+	c.inFlight = slices.DeleteFunc(c.inFlight, func(b modelBeat) bool {
+		if b.due <= c.ticks && b.sequence > b.to.table[b.peer.ID].sequence {
+			b.peer.Heard = c.now()
+			b.to.table[b.peer.ID] = b
+		}
+		return b.due <= c.ticks
+	})
+	for _, n := range c.nodes {
+		c.advance(n)
+	}
+}
+
+func (c *modelCluster) advance(n *modelNode) {
+	v := &View{Now: c.now(), Farms: n.farms, Unhealthy: n.unhealthy, Keys: !c.noKeys, Silence: silentTicks * tickLength}
+	if !c.busy {
+		v.IdleAt = v.Now
+	}
+	var acks []uint64
+	for _, id := range slices.Sorted(maps.Keys(n.table)) {
+		p := n.table[id].peer
+		if v.Now.Sub(p.Heard) > expiryTicks*tickLength {
+			delete(n.table, id)
+			continue
+		}
+		p.Silent = v.Now.Sub(p.Heard) > v.Silence
+		p.Farms = slices.DeleteFunc(slices.Clone(p.Farms), func(f string) bool { return !slices.Contains(n.farms, f) })
+		v.Peers = append(v.Peers, p)
+		if p.Beat.Token != 0 && !n.legacy {
+			acks = append(acks, p.Beat.Token)
+		}
+	}
+	v.Peers = n.roster.Update(v.Peers)
+	n.host.Advance(v)
+	self := Peer{
+		Identity: Identity{ID: n.name, Name: n.name, Addr: n.name, Farms: n.farms, Balancer: n.farms == nil},
+		Beat:     n.host.Beat(), Proxies: n.farms == nil, Legacy: n.legacy,
+		Drained: n.drained || n.host.Step.Drains(), Unhealthy: n.unhealthy,
+	}
+	self.Beat.Acks = acks
+	for _, to := range c.nodes {
+		if to != n && to.side == n.side && c.rand.Float64() >= c.loss {
+			c.inFlight = append(c.inFlight, modelBeat{self, c.ticks, c.ticks + 1 + c.rand.IntN(c.maxDelay+1), to})
+		}
+	}
+}
+
+// runProgram performs the next action of a deploy command whose program and checks succeed.
+func (c *modelCluster) runProgram(n *modelNode) {
+	n.host.RecordCheck(c.now(), "")
+	n.host.End("", c.now())
+	n.host.Start(c.now())
+}
+
+// reach runs the cluster, and the program of n, until n is in the step.
+func (c *modelCluster) reach(n *modelNode, s Step) {
+	c.t.Helper()
+	for range 200 {
+		if c.runProgram(n); n.host.Step == s {
+			return
+		}
+		if c.tick(); n.host.Step == s {
+			return
+		}
+	}
+	c.t.Fatalf("%s is in step %d (%s%s), want %d", n.name, n.host.Step, n.host.Reason, n.host.Error, s)
+}

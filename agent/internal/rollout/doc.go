@@ -1,0 +1,26 @@
+// Package rollout decides when a host may leave its farms for a deployment. It has no sockets,
+// clock or disk: the agent passes in a [View], saves the [Record] and announces the [Beat].
+//
+// # Acknowledgments
+//
+// A deployment is a series of steps. For each, the host announces a new random token, and every
+// agent repeats the tokens that it sees in its own beats. A beat that repeats the token was built
+// after its sender learned of the step, however long the network delayed it. The host advances only
+// on such beats, so lost beats and partitions delay a deployment but cannot make it unsafe. No time
+// is compared between hosts.
+//
+// # Turns
+//
+// Hosts take turns by Lamport's bakery algorithm, with an acknowledgment in place of each read of
+// shared memory. A host announces [Choosing], and once all members of its farms have acknowledged
+// that, draws a ticket above theirs. It announces the ticket, and once that is acknowledged too,
+// counts the members that are out or have a lower ticket. It takes its turn if they
+// leave room in every farm.
+//
+// Of any set of hosts that have a turn, the one with the highest ticket has counted all the others:
+// a host that drew its ticket after its acknowledgment would have drawn a higher one. A waiting
+// host that restarts draws again, so only a turn that was taken needs to be on disk.
+//
+// The members come from a [Roster], which outlasts restarts and the gossip table. An agent saves a
+// member there before it acknowledges that member's token.
+package rollout

@@ -1,0 +1,228 @@
+package rollout
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func wantState(t *testing.T, n *modelNode, step Step, text string) {
+	t.Helper()
+	if h := n.host; h.Step != step || !strings.Contains(h.Reason+h.Error, text) {
+		t.Fatalf("%s is in step %d with %q, want step %d with %q", n.name, h.Step, h.Reason+h.Error, step, text)
+	}
+}
+
+func TestMembersThatAreOutBlockOthersButCanDeploy(t *testing.T) {
+	for text, takeOut := range map[string]func(*modelNode){
+		"n2 is drained":   func(n *modelNode) { n.drained = true },
+		"n2 is unhealthy": func(n *modelNode) { n.unhealthy = web },
+	} {
+		c := newCluster(t, 1, web, web, web)
+		takeOut(c.nodes[2])
+		c.begin(c.nodes[1], Request{})
+		c.run(30)
+		wantState(t, c.nodes[1], Waiting, text)
+		c.begin(c.nodes[2], Request{})
+		c.reach(c.nodes[2], Running)
+		wantState(t, c.nodes[1], Waiting, "n2 is deploying")
+	}
+}
+
+func TestFailureStopsWaitingHosts(t *testing.T) {
+	for _, rollBack := range []bool{false, true} {
+		c := newCluster(t, 1, web, web)
+		failing, waiting := c.nodes[1], c.nodes[2]
+		c.begin(failing, Request{Version: "v2"})
+		c.reach(failing, Running)
+		c.begin(waiting, Request{})
+		c.run(10)
+		failing.host.End("exit status 1", c.now())
+		if rollBack { // before any beat has shown the step Failed
+			c.begin(failing, Request{})
+		}
+		c.run(3)
+		wantState(t, waiting, Idle, "failed on n1")
+		if failing.host.Version != "" {
+			t.Errorf("a failed program set the version %q", failing.host.Version)
+		}
+		if !rollBack {
+			c.begin(waiting, Request{})
+			c.run(5)
+			wantState(t, waiting, Idle, "failed on n1")
+			c.begin(failing, Request{})
+		}
+		c.reach(failing, Idle)
+		c.begin(waiting, Request{})
+		c.reach(waiting, Running)
+	}
+}
+
+func TestSilentPeerBlocksUntilForgotten(t *testing.T) {
+	for _, silent := range []int{0, 2} { // a load balancer and a member
+		c := newCluster(t, 1, web, web, web)
+		n, gone := c.nodes[1], c.nodes[silent]
+		gone.side = 1
+		c.run(2 * expiryTicks)
+		c.restart(n)
+		c.begin(n, Request{MaxOut: 2})
+		c.run(30)
+		wantState(t, n, Choosing, "backhand forget "+gone.name)
+		n.roster.Forget(func(id Identity) bool { return id.Name == gone.name })
+		c.reach(n, Running)
+	}
+}
+
+func TestTurnNeedsRecentAcknowledgments(t *testing.T) {
+	c := newCluster(t, 1, web, web, web)
+	c.nodes[2].drained = true
+	c.begin(c.nodes[1], Request{})
+	c.run(30)
+	c.nodes[2].drained, c.nodes[3].side = false, 1
+	c.run(30)
+	wantState(t, c.nodes[1], Waiting, "n3 is silent")
+}
+
+func TestNewMemberRestartsTheDraw(t *testing.T) {
+	c := newCluster(t, 1, web, web)
+	c.nodes[2].drained = true
+	c.begin(c.nodes[1], Request{})
+	c.run(30)
+	c.addNode(web)
+	c.reach(c.nodes[1], Choosing)
+}
+
+func TestOneMemberStaysUnlessForced(t *testing.T) {
+	c := newCluster(t, 1, web, web, []string{"api"})
+	c.begin(c.nodes[3], Request{})
+	c.begin(c.nodes[1], Request{MaxOut: 5})
+	c.reach(c.nodes[1], Running)
+	wantState(t, c.nodes[3], Idle, "only member of farm api")
+	c.begin(c.nodes[2], Request{MaxOut: 5})
+	c.run(30)
+	wantState(t, c.nodes[2], Waiting, "n1 is deploying")
+	for _, n := range c.nodes[2:] {
+		n.host.Abort("killed", c.now())
+		c.begin(n, Request{MaxOut: 5, Force: true})
+		c.reach(n, Running)
+	}
+}
+
+func TestTurnsNeedKeys(t *testing.T) {
+	c := newCluster(t, 1, web, web)
+	c.noKeys = true
+	c.begin(c.nodes[1], Request{})
+	c.tick()
+	wantState(t, c.nodes[1], Idle, "enforced keys")
+}
+
+func TestLegacyPeersGetTimeInsteadOfAcknowledging(t *testing.T) {
+	c := newCluster(t, 1, web, web)
+	n := c.nodes[1]
+	c.nodes[0].legacy, c.nodes[2].legacy = true, true
+	c.begin(n, Request{})
+	c.reach(n, Stopping)
+	c.run(silentTicks)
+	wantState(t, n, Stopping, "from n0")
+	c.reach(n, Idle)
+}
+
+func TestAbort(t *testing.T) {
+	for step, want := range map[Step]Step{
+		Choosing: Idle, Waiting: Idle, Draining: Returning, Stopped: Returning,
+		Running: Failed, Checking: Failed, Introducing: Introducing,
+	} {
+		c := newCluster(t, 1, web, web)
+		c.begin(c.nodes[1], Request{})
+		c.reach(c.nodes[1], step)
+		c.nodes[1].host.Abort("killed", c.now())
+		wantState(t, c.nodes[1], want, "")
+	}
+}
+
+func TestDrainTimeout(t *testing.T) {
+	for cut, want := range map[bool]Step{false: Idle, true: Stopped} {
+		c := newCluster(t, 1, web, web)
+		c.busy = true
+		c.begin(c.nodes[1], Request{DrainTimeout: time.Minute, CutRequests: cut})
+		c.run(60)
+		wantState(t, c.nodes[1], Finishing, "in flight")
+		c.run(30)
+		wantState(t, c.nodes[1], want, "")
+	}
+}
+
+func TestHealthNeedsConsecutiveNewChecks(t *testing.T) {
+	c := newCluster(t, 1, web, web)
+	n, before := c.nodes[1], c.now()
+	c.begin(n, Request{Version: "v2", HealthTimeout: 30 * time.Second})
+	c.reach(n, Checking)
+	for range 40 {
+		n.host.RecordCheck(c.now(), "status 500")
+		n.host.RecordCheck(c.now(), "")
+		n.host.RecordCheck(c.now(), "")
+		n.host.RecordCheck(before, "")
+		c.tick()
+	}
+	wantState(t, n, Failed, "not healthy after 30s")
+}
+
+func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
+	old := Identity{ID: "1", Name: "www", Addr: "a", Farms: web}
+	left := old
+	left.Left = true
+	for name, tc := range map[string]struct {
+		before  Peer
+		restart bool
+		table   []Peer
+		kept    bool
+	}{
+		"expired":              {before: Peer{Identity: old}, kept: true},
+		"left":                 {before: Peer{Identity: left}},
+		"left, then restart":   {before: Peer{Identity: left}, restart: true, kept: true},
+		"left while deploying": {before: Peer{Identity: left, Beat: Beat{Step: Running}}, kept: true},
+		"address reused":       {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Addr: "a"}}}},
+		"name reused":          {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Name: "www"}}}},
+	} {
+		r := new(Roster)
+		if r.Update([]Peer{tc.before}); tc.restart {
+			r = NewRoster(r.List())
+		}
+		if kept := slices.ContainsFunc(r.Update(tc.table), func(p Peer) bool { return p.ID == "1" }); kept != tc.kept {
+			t.Errorf("%s: kept is %v, want %v", name, kept, tc.kept)
+		}
+	}
+}
+
+func TestSelectAcksReachesEveryToken(t *testing.T) {
+	var queued []uint64
+	for i := range uint64(200) {
+		queued = append(queued, i+2)
+	}
+	seen := map[uint64]bool{}
+	for sequence := range uint64(4) {
+		acks := SelectAcks([]uint64{1}, queued, sequence)
+		if len(acks) != MaxAcks || acks[0] != 1 {
+			t.Fatalf("got %v", acks)
+		}
+		for _, token := range acks {
+			seen[token] = true
+		}
+	}
+	if len(seen) != 201 {
+		t.Errorf("four beats acknowledged %d of 201 tokens", len(seen))
+	}
+}
+
+func FuzzParseBeat(f *testing.F) {
+	f.Add(Beat{Step: Waiting, Ticket: 1, Token: 2, Failure: 3, Acks: []uint64{4, 5}}.Encode())
+	f.Add([]byte{1})
+	f.Fuzz(func(t *testing.T, data []byte) {
+		b := ParseBeat(data)
+		if again := ParseBeat(b.Encode()); len(b.Acks) > MaxAcks || !reflect.DeepEqual(again, b) {
+			t.Errorf("%+v was encoded and parsed as %+v", b, again)
+		}
+	})
+}

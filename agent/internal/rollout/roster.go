@@ -1,0 +1,118 @@
+package rollout
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Identity is the part of a [Peer] that is stored on disk. Other versions read the keys.
+type Identity struct {
+	ID       string   `json:"id"`
+	Name     string   `json:"name"`
+	Addr     string   `json:"address"`
+	Farms    []string `json:"farms,omitempty"`    // the farms that it shares with this host
+	Balancer bool     `json:"balancer,omitempty"` // known to send requests to one of our farms
+	Left     bool     `json:"left,omitempty"`     // has shut down gracefully
+}
+
+// Peer is another node, according to its last beat.
+type Peer struct {
+	Identity
+	Beat      Beat
+	Heard     time.Time // local arrival time of the beat
+	Silent    bool
+	Legacy    bool     // its agent does not know deployments, so it neither deploys nor acknowledges
+	Proxies   bool     // its agent is able to send requests
+	Drained   bool     // is not up
+	Unhealthy []string // the farms whose origin is down
+}
+
+// isMember reports whether p shares one of the farms.
+func (p *Peer) isMember(farms []string) bool {
+	return slices.ContainsFunc(p.Farms, func(f string) bool { return slices.Contains(farms, f) })
+}
+
+// maySend reports whether p may send requests to this host. A silent load balancer may, because
+// the loss of beats says nothing about requests.
+func (p *Peer) maySend() bool { return !p.Silent && p.Proxies || p.Balancer && !p.Left }
+
+// maxAbsent limits the nodes that a roster keeps after the gossip table has dropped them.
+const maxAbsent = 1024
+
+// Roster remembers the members and load balancers of this host's farms. Without it, a partition
+// would look like a smaller farm after an hour or a restart. The zero value is empty.
+type Roster struct {
+	known  map[string]Identity
+	listed map[string]Step // the nodes of the table in the last update
+}
+
+// NewRoster returns a roster with the result of an earlier List.
+func NewRoster(saved []Identity) *Roster {
+	r := &Roster{known: map[string]Identity{}}
+	for _, id := range saved {
+		r.known[id.ID] = id
+	}
+	return r
+}
+
+// List returns the remembered nodes, sorted by ID.
+func (r *Roster) List() []Identity {
+	return slices.SortedFunc(maps.Values(r.known), func(a, b Identity) int {
+		return strings.Compare(a.ID, b.ID)
+	})
+}
+
+// Forget removes and returns the nodes that match.
+func (r *Roster) Forget(match func(Identity) bool) (removed []Identity) {
+	for _, id := range r.List() {
+		if match(id) {
+			delete(r.known, id.ID)
+			removed = append(removed, id)
+		}
+	}
+	return removed
+}
+
+// Update merges the nodes of the gossip table into the roster. It returns them together with the
+// remembered nodes that the table lacks, which are silent, and without those that were replaced.
+func (r *Roster) Update(table []Peer) []Peer {
+	liveAddrs, liveNames, listed := map[string]bool{}, map[string]bool{}, map[string]Step{}
+	for _, p := range table {
+		if listed[p.ID] = p.Beat.Step; !p.Silent {
+			liveAddrs[p.Addr], liveNames[p.Name] = true, true
+		}
+	}
+	var peers []Peer
+	for _, p := range table {
+		if p.Silent && liveAddrs[p.Addr] {
+			continue // reinstalled with a new ID
+		}
+		old := r.known[p.ID]
+		p.Balancer = p.Proxies && (p.Balancer || old.Balancer) // an idle one shows no traffic
+		if p.Beat.Step != Idle {
+			// Its program may remove a farm from the configuration for a while.
+			p.Farms = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Farms, old.Farms))))
+		}
+		peers = append(peers, p)
+	}
+	absent := 0
+	for _, id := range r.List() {
+		// The table has just dropped an idle node that shut down an hour ago, or whose name a new
+		// node has taken, as with a recreated container.
+		step, wasListed := r.listed[id.ID]
+		gone := wasListed && step == Idle && (id.Left || liveNames[id.Name])
+		if _, ok := listed[id.ID]; !ok && !gone && !liveAddrs[id.Addr] && absent < maxAbsent {
+			absent++
+			peers = append(peers, Peer{Identity: id, Silent: true})
+		}
+	}
+	r.known, r.listed = map[string]Identity{}, listed
+	for _, p := range peers {
+		if len(p.Farms) > 0 || p.Balancer {
+			r.known[p.ID] = p.Identity
+		}
+	}
+	return peers
+}
