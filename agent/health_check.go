@@ -31,6 +31,7 @@ type healthChecker struct {
 	wrapDial                         dialWrapper // may be nil
 	snapshot                         func() *node.Snapshot
 	requestSnapshot, waitForSnapshot func()
+	isHolding                        func() bool // reports whether requests wait for a member
 
 	inherited     []savedReplicas // from the old process, until the first commit
 	stopFollowing func()          // stops followNames; nil if it is not running
@@ -40,6 +41,9 @@ type healthChecker struct {
 	members map[physicalID]*monitoredMember
 	pacers  map[string]*checkPacer // by farm
 }
+
+// Retire keeps the checks running if held requests wait for their results.
+func (cs *healthChecker) Retire(context.Context) (stays bool) { return cs.isHolding() }
 
 // physicalID identifies a physical within a farm.
 type physicalID struct{ farm, name string }

@@ -297,6 +297,43 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 	}
 }
 
+// Only the new process receives beats, but the old one must see the members of its held requests
+// return. The hold outlasts the client's timeout, so its expiry cannot release them.
+func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	front, member, staticAddr := install(t, "lb", ""), install(t, "www", ""), ownAddress()
+	text := strings.Replace(hopping(t, "250ms"), "[gossip]", "hold = \"5m\"\n[gossip]", 1) + onLoopback(t)
+	member.write(text)
+	front.write(text + fmt.Sprintf("[[route]]\npath = \"/static\"\nfarm = \"static\"\nhold = \"5m\"\n"+
+		"[[farm]]\nname = \"static\"\ncheck = \"/\"\nmember = [{ name = \"s\", url = \"http://%s\" }]\n", staticAddr))
+	for _, h := range []*installed{front, member} {
+		h.start("")
+		h.do("drain")
+	}
+	front.sees(status.Draining, front, member)
+	front.sees(status.Down, &installed{name: "s"})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, path := range []string{"/", "/static"} {
+		wg.Go(func() {
+			if body, err := bodyOK(onceClient.Post(front.url+path, "text/plain", nil)); body != member.name {
+				t.Errorf("POST %s returned %q, %v", path, body, err)
+			}
+		})
+	}
+	front.until("it holds both requests", func() bool {
+		return strings.Contains(front.get(front.url+"/backhand/metrics"), "backhand_held_requests 2")
+	})
+	front.upgrade()
+	member.do("undrain")
+	ln, err := net.Listen("tcp", staticAddr)
+	front.must(err)
+	static := &http.Server{Handler: member}
+	t.Cleanup(func() { static.Close() })
+	go func() { _ = static.Serve(ln) }()
+}
+
 // Agents as they were released know no upgrade: they are restarted behind their sockets, one by one, and upgraded from then on.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	lab.Long(t)
