@@ -106,26 +106,14 @@ const (
 	errorLogSteps = 128 // covers MaxPending, and is a power of two
 )
 
-// errorLog is a ring of error counts per half second. Each word holds a step number and its count.
-type errorLog [errorLogSteps]atomic.Uint64
+// errorLog is a ring of error counts per half second, each tagged with the number of its step.
+type errorLog [errorLogSteps]taggedCount
 
 func errorLogStepAt(t time.Time) uint64 { return uint64(Nanos(t) / int64(errorLogStep)) }
 
-const errorCountBits = 24
-
 func (e *errorLog) add(now time.Time) {
 	step := errorLogStepAt(now)
-	w := &e[step%errorLogSteps]
-	for {
-		old := w.Load()
-		next := old + 1
-		if old>>errorCountBits != step {
-			next = step<<errorCountBits | 1
-		}
-		if next>>errorCountBits != step || w.CompareAndSwap(old, next) { // the count saturates
-			return
-		}
-	}
+	e[step%errorLogSteps].add(step)
 }
 
 // countWithin returns the number of errors in the steps that began within the window before now.
@@ -133,9 +121,27 @@ func (e *errorLog) countWithin(now time.Time, window time.Duration) int {
 	last := errorLogStepAt(now)
 	n := 0
 	for back := range uint64(min(window, MaxPending) / errorLogStep) {
-		if w := e[(last-back)%errorLogSteps].Load(); w>>errorCountBits == last-back {
-			n += int(w & (1<<errorCountBits - 1))
-		}
+		n += int(e[(last-back)%errorLogSteps].count(last - back))
 	}
 	return n
+}
+
+// taggedCount is a saturating counter that starts over when its tag changes.
+type taggedCount struct{ word atomic.Uint64 } // the low 40 bits of the tag, and the count
+
+const countBits, maxCount = 24, 1<<24 - 1
+
+func (c *taggedCount) count(tag uint64) int64 { return int64(countIn(c.word.Load(), tag)) }
+
+func (c *taggedCount) add(tag uint64) {
+	for old := c.word.Load(); !c.word.CompareAndSwap(old, tag<<countBits|min(countIn(old, tag)+1, maxCount)); {
+		old = c.word.Load()
+	}
+}
+
+func countIn(word, tag uint64) uint64 {
+	if word&^maxCount != tag<<countBits {
+		return 0
+	}
+	return word & maxCount
 }
