@@ -155,7 +155,8 @@ func writeKeyFile(file, text string, oldInfo fs.FileInfo) (err error) {
 
 const (
 	firstKeyInstructions = `Wrote key 1 to %s.
-Enable it in three steps. Finish each step on all hosts before you start the next:
+For a new cluster, copy it to every host and set only gossip.keys.
+In a running cluster, enable it in three steps. Finish each step on all hosts before the next:
   1. Copy the file to every host, readable only by the agent (chgrp, chmod 640). In [gossip], set
        keys     = "%[1]s"
        key_mode = "receive-only"
