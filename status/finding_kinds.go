@@ -89,8 +89,8 @@ var findingKinds = []findingKind{
 	},
 	{
 		name:    "deployment",
-		meaning: "`backhand deploy` failed on this host, which stays drained and stops the other hosts.",
-		fix:     "[Deploy](deploying.md#when-a-host-fails) here again, or run `backhand undrain`.",
+		meaning: "`backhand deploy` failed on a host, which stays drained and stops the other hosts.",
+		fix:     "[Deploy](deploying.md#when-a-host-fails) there again, or run `backhand undrain`.",
 	},
 	{
 		name:    "error_page",

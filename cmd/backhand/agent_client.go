@@ -33,3 +33,11 @@ func newAgentClient(dir, file string) (*agent.Client, error) {
 	}
 	return agent.NewClient(dir), nil
 }
+
+// stateDirFromFlags returns the state_dir of the agent that agentClientFromFlags selects.
+func stateDirFromFlags(c *cli.Context) (string, error) {
+	if dir := c.String("state-dir"); dir != "" {
+		return dir, nil
+	}
+	return config.StateDir(c.String("config"))
+}

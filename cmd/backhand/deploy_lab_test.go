@@ -352,8 +352,27 @@ func (c *deployCluster) deployWithKills() {
 	}
 	_ = late.Signal(syscall.SIGKILL)
 	c.wantExit(1, "failed on "+victim.Name, waiting...)
+	undrain := func() *lab.Process {
+		return victim.Start(c.t, c.program, "undrain", "--wait", "-c", c.files[victim.Name])
+	}
+	c.wantExit(1, "is still running as process", undrain(), c.deploy(victim, "v1", "true"))
+	for _, front := range c.fronts {
+		lab.Eventually(c.t, deployTimeout, func() error {
+			v, _ := agent.NewClient(filepath.Join(c.dir, front.Name)).View(c.t.Context())
+			if !slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "deployment" }) {
+				return fmt.Errorf("%s does not report the failure", front.Name)
+			}
+			return nil
+		})
+	}
 	c.writeFile(filepath.Join(c.dir, "killed"), "") // the orphaned program continues
-	c.wantExit(0, "up", victim.Start(c.t, c.program, "undrain", "--wait", "-c", c.files[victim.Name]))
+	lab.Eventually(c.t, deployTimeout, func() error {
+		if pid := findOrphan(filepath.Join(c.dir, victim.Name)); pid != 0 {
+			return fmt.Errorf("process %d is still running", pid)
+		}
+		return nil
+	})
+	c.wantExit(0, "up", undrain())
 	c.waitForState(victim, status.Up)
 }
 

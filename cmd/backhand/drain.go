@@ -101,11 +101,16 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	if err != nil {
 		return err
 	}
+	undrain := c.Command.Name == "undrain"
+	if undrain && name == "" {
+		if err := checkNoOrphan(c); err != nil {
+			return err
+		}
+	}
 	s, err := sendNodeCommand(c, a, name, c.Command.Name)
 	if err != nil {
 		return err
 	}
-	undrain := c.Command.Name == "undrain"
 	if undrain && c.Bool("wait") {
 		if err := waitUntilHealthy(c, a, s); err != nil {
 			return err
