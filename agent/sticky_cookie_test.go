@@ -73,7 +73,8 @@ func (s *shopper) get(path string) string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return strings.TrimSpace(string(body))
+	firstLine, _, _ := strings.Cut(string(body), "\n") // an error continues with the request ID
+	return strings.TrimSpace(firstLine)
 }
 
 // comesTo waits until that is the answer: what is said of members is known to requests a moment later. Then it stays so.

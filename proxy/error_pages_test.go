@@ -90,7 +90,7 @@ func TestErrorPages(t *testing.T) {
 		} {
 			r := l.send(tc.request)
 			name, value, _ := strings.Cut(tc.header, ": ")
-			if r.StatusCode != tc.status || r.body != tc.body || r.Header.Get(name) != value {
+			if r.StatusCode != tc.status || withoutRequestID(r.body) != tc.body || r.Header.Get(name) != value {
 				t.Errorf("%q: got %d %q with %v", tc.request, r.StatusCode, r.body, r.Header)
 			}
 			got := fmt.Sprint(r.Header["Content-Type"], r.Header["Cache-Control"], r.Header["Etag"], r.Header["Content-Encoding"])
@@ -98,7 +98,7 @@ func TestErrorPages(t *testing.T) {
 				got != "[text/html; charset=utf-8] [no-store] [] []" {
 				t.Errorf("%q: the page has the headers %v", tc.request, r.Header)
 			}
-			if o := l.outcome(); o.Status != tc.status || o.Bytes != int64(len(tc.body)) {
+			if o := l.outcome(); o.Status != tc.status || o.Bytes != int64(len(r.body)) {
 				t.Errorf("%q: logged as %d with %d bytes", tc.request, o.Status, o.Bytes)
 			}
 		}

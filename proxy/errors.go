@@ -22,7 +22,7 @@ import (
 func (x *exchange) writeLocalResponse(err error) {
 	status, text := failure.Response(x.reason, err, x.outcome.Farm)
 	if text != "" {
-		text += "\n"
+		text += "\n" + requestIDLine(x, status)
 	}
 	if x.rules == nil && x.hop == nil {
 		x.selectRules() // the listener's and the site's rules apply even without a route

@@ -80,7 +80,7 @@ func TestTwoAgents(t *testing.T) {
 		if o.Member == nil || o.Member.Name != "www1" {
 			t.Errorf("the outcome has member %+v", o.Member)
 		}
-		o.Start, o.Wait, o.Took, o.Member = time.Time{}, 0, 0, nil
+		o.Start, o.Wait, o.Took, o.Member, o.ID = time.Time{}, 0, 0, nil, ""
 		if d := cmp.Diff(want, &o, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
 			t.Errorf("outcome (-want +got):\n%s", d)
 		}
@@ -249,7 +249,7 @@ func TestLocalResponses(t *testing.T) {
 			if missing := missingField(got); missing != "" {
 				t.Errorf("%s: the field %s is missing or wrong in %v", tc.what, missing, got.Header)
 			}
-			if tc.status >= 400 && (!strings.HasSuffix(got.body, ".\n") || got.Header.Get("Content-Type") != "text/plain; charset=utf-8") {
+			if tc.status >= 400 && (!strings.HasSuffix(withoutRequestID(got.body), ".\n") || got.Header.Get("Content-Type") != "text/plain; charset=utf-8") {
 				t.Errorf("%s: %q is no sentence in plain text", tc.what, got.body)
 			}
 		}

@@ -304,6 +304,9 @@ func (w *localResponseWriter) sendHeader() {
 		res.Framing = h1.FramingLength
 	}
 	w.x.status = res.Status
+	if log := w.x.site.Log; log != nil {
+		log.recordResponse(&w.x.outcome, res, nil)
+	}
 	w.recordError(w.x.downstream.writeHeader(res, nil))
 	w.sendBody(w.buf)
 	w.buf = nil

@@ -64,7 +64,12 @@ type Outcome struct {
 	Referer   string
 	UserAgent string
 	User      string // authenticated by basic authentication
-	ID        string // the value of {id}; "" if no rule uses it
+	// ID is the request ID, as in {id}. It is always set if Err is, if Status is 400 or more, or if
+	// Site.Log is set. Otherwise it may be "".
+	ID string
+	// RequestHeaders and ResponseHeaders hold the headers that Site.Log names, if they were present.
+	// Several lines are joined, and values are truncated at 1,024 bytes. They outlive the Outcome.
+	RequestHeaders, ResponseHeaders map[string]string
 	// Forward is the farm name or URL of the last forward followed (see node.Forwards), or "".
 	Forward string
 	// Faults are the protocol violations in responses from members other than agents.

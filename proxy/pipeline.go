@@ -113,13 +113,14 @@ func (x *exchange) selectRules() {
 	r := &x.rulesBuf
 	if r.Context == nil {
 		r.Context, r.Fetch = x.admissionContext, x.fetch // allocates once per pooled exchange
+		r.RequestID = func() string { return requestID(x) }
 	}
 	*r = filter.Request{
 		Head: &x.req, Client: &x.client, Peer: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort),
 		Scheme: cmp.Or(x.client.Proto, x.connectionScheme()), Host: x.host, Authority: x.clientAuthority(),
 		Path: &x.path, Query: x.query, Time: x.outcome.Start, IsExplain: x.isExplain, IsRerouted: x.isRerouted,
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
-		Fetch: r.Fetch, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
+		Fetch: r.Fetch, RequestID: r.RequestID, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
 	}
 	var buf [8]*route
 	routes := append(buf[:0], x.routes...)

@@ -89,7 +89,8 @@ func (x *exchange) passesForwardingHeader(f *h1.Field) bool {
 
 // appendHopHeaders tells the receiving agent that the request has already been balanced.
 func (x *exchange) appendHopHeaders(b []byte, at *attempt) []byte {
-	b = append(b, hop.HeaderHop+": "...)
+	b = append(append(b, hop.HeaderID+": "...), requestID(x)...)
+	b = append(b, "\r\n"+hop.HeaderHop+": "...)
 	from := len(b)
 	b = hop.Info{Sender: x.h.cfg.Self, Farm: at.member.Farm, Client: x.client.Client, Proto: x.client.Proto}.Append(b)
 	hopValue := b[from:]

@@ -11,7 +11,11 @@ import (
 // returns the writer for the body.
 func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filter.Body, error) {
 	var via []byte // stays empty in the agent's own responses, so that a front can recognize them
-	refusal := ""
+	refusal, showsID := "", page != nil
+	if (x.res.Status >= 400 || source == filter.FromAgent) && isAgentError(x, source) {
+		showsID = true
+		dropRequestIDHeader(x.res) // that of the member's agent, which a rule could duplicate
+	}
 	if source == filter.FromAgent {
 		x.h.date.AddIfMissing(x.res, x.h.cfg.Now())
 		refusal = x.refusalValue()
@@ -39,6 +43,12 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		via, body = x.rules.EditResponse(filter.Response{
 			Head: x.res, Source: source, Member: x.at.memberName(), Via: via, Body: body,
 		})
+	}
+	if showsID {
+		addRequestIDHeader(x)
+	}
+	if x.site.Log != nil {
+		x.site.Log.recordResponse(&x.outcome, x.res, via)
 	}
 	err := x.downstream.writeHeader(x.res, via)
 	x.res.Framing, x.res.Length = framing, length // they decide whether the connection is reused

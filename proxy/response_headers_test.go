@@ -54,7 +54,7 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 			{"agent", request("GET", "/public/closed"), "Access from this address is not allowed.\n", 403, true, false},
 		} {
 			r := l.send(tc.request)
-			if r.StatusCode != tc.status || r.body != tc.body {
+			if r.StatusCode != tc.status || withoutRequestID(r.body) != tc.body {
 				t.Errorf("%s: got %d %q, want %d %q", tc.source, r.StatusCode, r.body, tc.status, tc.body)
 			}
 			h := r.Header

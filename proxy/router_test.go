@@ -257,7 +257,7 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 			if answered != (e.Status != 0) || answered && e.Status != got.StatusCode {
 				t.Errorf("%s is answered by %d (%s); explained as %d", what, got.StatusCode, o.Reason, e.Status)
 			}
-			if got.StatusCode >= 400 && strings.TrimSpace(got.body) != e.Answer {
+			if got.StatusCode >= 400 && strings.TrimSpace(withoutRequestID(got.body)) != e.Answer {
 				t.Errorf("%s is answered by %q; explained as %q", what, got.body, e.Answer)
 			}
 			if to := got.Header.Get("Location"); to != e.Redirect {

@@ -65,7 +65,7 @@ func prepareSubrequest(sub, parent *exchange, q *filter.Subrequest) error {
 	conn.pinnedConns = nil // a connection that NTLM has authenticated is closed, not kept
 	sub.begin(&subrequestClient{parent.downstream, parent.body.isEmpty}, &conn)
 	sub.client.Init(&sub.req, parent.client.Client, parent.rules.Scheme, nil, "")
-	sub.client.Host = q.ForwardedHost
+	sub.client.Host, sub.outcome.ID = q.ForwardedHost, requestID(parent)
 	sub.path = urlpath.Parse(headers.UnsafeString(sub.req.Path))
 	sub.route, sub.outcome.Farm = q.Farm.(serviceFarm).route, q.Farm.FarmName()
 	sub.rules = &filter.Request{Rules: []*filter.Rule{{Filter: subrequestEditor(q.Edit)}}}

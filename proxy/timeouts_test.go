@@ -65,7 +65,7 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 					t.Errorf("%d after %v, run %d times; want 504 after %v, run %d times", got.StatusCode, took, runs.Load(), row.took, row.runs)
 				}
 				want := "The member of farm \"web\" did not respond in time (response_head).\n"
-				if d := cmp.Diff(want, got.body); d != "" {
+				if d := cmp.Diff(want, withoutRequestID(got.body)); d != "" {
 					t.Errorf("the client reads (-want +got):\n%s", d)
 				}
 			})

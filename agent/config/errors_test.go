@@ -22,7 +22,8 @@ var errorCases = []errorCase{
 intervall = '1s'`, []string{"3: unknown setting gossip.intervall: did you mean interval?"}},
 	{
 		"an unknown key that is like no other", "[log]\ncolour = 3",
-		[]string{"3: unknown setting log.colour: remove it; log accepts access, format, level"},
+		[]string{"3: unknown setting log.colour: remove it; log accepts access, format, level, " +
+			"min_duration, min_status, request_headers, response_headers"},
 	},
 	{
 		"an unknown table", `[node]

@@ -2,6 +2,7 @@ package config
 
 import (
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -15,6 +16,14 @@ func TestLog(t *testing.T) {
 		"a file":                  {"[log]\naccess = '/var/log/a.log'", Log{Access: "/var/log/a.log", Format: LogCombined}},
 		"combined, and said so":   {"[log]\naccess = '-'\nformat = 'combined'", Log{Access: "-", Format: LogCombined}},
 		"xml for whoever reads -": {"[log]\nformat = 'json'\naccess = '-'", Log{Access: "-", Format: LogJSON}},
+		"a filter": {
+			"[log]\naccess = '-'\nmin_status = 500\nmin_duration = '2s'",
+			Log{Access: "-", Format: LogCombined, MinStatus: 500, MinDuration: 2 * time.Second},
+		},
+		"headers": {
+			"[log]\naccess = '-'\nformat = 'json'\nrequest_headers = ['X-A', 'Cookie', 'x-a']\nresponse_headers = 'ETag, Age'",
+			Log{Access: "-", Format: LogJSON, RequestHeaders: "x-a cookie", ResponseHeaders: "etag age"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := good(t, "cluster = 'web'\n"+row.text, host())
@@ -41,6 +50,18 @@ func TestLogErrors(t *testing.T) {
 			"access = '/var/log/'",
 			`3: log.access is "/var/log/", a directory: add a file name, such as "/var/log/access.log"`,
 		},
+		"a wildcard": {
+			"request_headers = ['X-*']",
+			`3: log.request_headers has "X-*": use the name of one header, such as "Content-Type", without a colon or wildcard`,
+		},
+		"a header of the agents": {
+			"response_headers = ['Backhand-Proof']",
+			`3: log.response_headers has "Backhand-Proof", which is internal to the agents: remove it`,
+		},
+		"too many headers": {
+			"request_headers = 'a b c d e f g h i j k l m n o p q r s t u v w x y z 0 1 2 3 4 5 6'",
+			"3: log.request_headers has more than 32 headers: remove some",
+		},
 		"a misspelt key": {"fromat = 'json'", "3: unknown setting log.fromat: did you mean format?"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -49,6 +70,14 @@ func TestLogErrors(t *testing.T) {
 				t.Errorf("mistakes (-want +got):\n%s", d)
 			}
 		})
+	}
+}
+
+func TestLoggedHeadersWithoutJSONWarn(t *testing.T) {
+	c := good(t, "cluster = 'web'\nlog.access = '-'\nlog.request_headers = ['Accept']", host())
+	want := []string{`f:3: log.request_headers has no effect in the combined format: set format = "json"`}
+	if d := cmp.Diff(want, c.Warnings); d != "" {
+		t.Errorf("warnings (-want +got):\n%s", d)
 	}
 }
 

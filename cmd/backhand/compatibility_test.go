@@ -91,7 +91,7 @@ type versioned struct{ name, program, file, dir, url string }
 func startVersion(t *testing.T, program, name, group, gossip string) *versioned {
 	t.Helper()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, name+r.Header.Get("X-Rule")+r.Header.Get("Backhand-Terms"))
+		fmt.Fprint(w, name+r.Header.Get("X-Rule")+r.Header.Get("Backhand-Terms")+r.Header.Get("Backhand-Id"))
 	}))
 	t.Cleanup(origin.Close)
 	dir := t.TempDir()

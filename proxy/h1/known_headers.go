@@ -73,6 +73,7 @@ const (
 	CDNLoop
 	ContentLocation
 	Refresh
+	BackhandID
 
 	numIDs
 )
@@ -115,6 +116,7 @@ var knownHeaders = [numIDs]struct {
 	BackhandLimit:   {"Backhand-Limit", backhandHeader | notInTrailers},
 	BackhandRefused: {"Backhand-Refused", backhandHeader | notInTrailers},
 	BackhandProof:   {"Backhand-Proof", backhandHeader | notInTrailers},
+	BackhandID:      {"Backhand-Id", backhandHeader | notInTrailers},
 	BackhandOther:   {"", backhandHeader | notInTrailers},
 
 	Forwarded:       {"Forwarded", forwardingHeader | notInTrailers},

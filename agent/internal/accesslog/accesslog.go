@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +26,16 @@ type Log struct {
 
 // New returns a Log that reports its own errors to log.
 func New(log *slog.Logger) *Log { return &Log{log: log} }
+
+// Fields returns the fields that the proxy must record for the log, or nil if there are none.
+func Fields(cfg config.Log) *proxy.LogFields {
+	if cfg.Access == "" || cfg.Format != config.LogJSON {
+		return nil
+	}
+	return &proxy.LogFields{
+		RequestHeaders: strings.Fields(cfg.RequestHeaders), ResponseHeaders: strings.Fields(cfg.ResponseHeaders),
+	}
+}
 
 // Prepare opens a new log file if the settings have changed.
 func (l *Log) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -49,7 +61,15 @@ func (l *Log) Run(ctx context.Context) {
 }
 
 // Add queues the log line for a finished request. It does not retain o.
-func (l *Log) Add(o *proxy.Outcome) { l.writer.Load().Log(o) }
+//
+// A request that began before a reload enabled the JSON format may lack an ID. Add then sets one.
+func (l *Log) Add(o *proxy.Outcome) {
+	w := l.writer.Load()
+	if w != nil && w.json != nil && o.ID == "" {
+		o.ID = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
+	}
+	w.Log(o)
+}
 
 // Reopen reopens the log file after it has been rotated.
 func (l *Log) Reopen() { l.writer.Load().Reopen() }

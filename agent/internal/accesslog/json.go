@@ -16,6 +16,7 @@ import (
 // must be added at the end.
 type jsonFormatter struct {
 	handler slog.Handler
+	fields  proxy.LogFields
 	attrs   sync.Pool // of *[numJSONAttrs]slog.Attr
 }
 
@@ -29,8 +30,8 @@ func newJSONFormatter(add func(line []byte)) *jsonFormatter {
 }
 
 // dropLevelAndMessage removes the attributes that log/slog adds to every record.
-func dropLevelAndMessage(_ []string, a slog.Attr) slog.Attr {
-	if a.Key == slog.LevelKey || a.Key == slog.MessageKey {
+func dropLevelAndMessage(groups []string, a slog.Attr) slog.Attr {
+	if len(groups) == 0 && (a.Key == slog.LevelKey || a.Key == slog.MessageKey) {
 		return slog.Attr{}
 	}
 	return a
@@ -42,9 +43,23 @@ func (j *jsonFormatter) log(o *proxy.Outcome) {
 	*attrs = outcomeAttrs(o)
 	r := slog.NewRecord(o.Start, slog.LevelInfo, "", 0)
 	r.AddAttrs(slog.Attr{Value: slog.GroupValue(attrs[:]...)}) // an unnamed group is inlined
-	_ = j.handler.Handle(context.Background(), r)              // asciiWriter never fails
-	clear(attrs[:])                                            // the strings alias request buffers
+	addHeaders(&r, "request_headers", j.fields.RequestHeaders, o.RequestHeaders)
+	addHeaders(&r, "response_headers", j.fields.ResponseHeaders, o.ResponseHeaders)
+	_ = j.handler.Handle(context.Background(), r) // asciiWriter never fails
+	clear(attrs[:])                               // the strings alias request buffers
 	j.attrs.Put(attrs)
+}
+
+// addHeaders adds an object with a string for each name, unless there are no names.
+func addHeaders(r *slog.Record, key string, names []string, values map[string]string) {
+	if len(names) == 0 {
+		return
+	}
+	attrs := make([]slog.Attr, len(names))
+	for i, name := range names {
+		attrs[i] = slog.String(name, values[name])
+	}
+	r.AddAttrs(slog.GroupAttrs(key, attrs...))
 }
 
 func outcomeAttrs(o *proxy.Outcome) [numJSONAttrs]slog.Attr {

@@ -18,7 +18,7 @@ import (
 	"backhand/status"
 )
 
-// writer writes exactly one line per finished request; see combinedFormatter and jsonFormatter.
+// writer writes one line per selected request; see combinedFormatter and jsonFormatter.
 //
 // Lines are formatted and queued by the request's goroutine, and written in batches by writeLoop at
 // least once per second. Requests never wait for the disk: if it is slow or full, lines are dropped
@@ -26,6 +26,7 @@ import (
 // can share it.
 type writer struct {
 	path     string
+	filter   filter
 	json     *jsonFormatter // nil for the combined format
 	combined sync.Pool      // of *combinedFormatter
 	queue    lineQueue
@@ -58,9 +59,11 @@ func openWriter(cfg config.Log, log *slog.Logger) *writer {
 	l := &writer{
 		path: cfg.Access, queue: newLineQueue(), reopen: make(chan struct{}, 1), quit: make(chan struct{}), log: log,
 	}
+	l.filter = filter{minStatus: cfg.MinStatus, minDuration: cfg.MinDuration}
 	l.combined.New = func() any { return new(combinedFormatter) }
-	if cfg.Format == config.LogJSON {
+	if fields := Fields(cfg); fields != nil {
 		l.json = newJSONFormatter(l.add)
+		l.json.fields = *fields
 	}
 	out, err := l.open()
 	if err != nil {
@@ -132,7 +135,7 @@ func (l *writer) Reopen() {
 // Log queues the line for a finished request. It does not retain o.
 func (l *writer) Log(o *proxy.Outcome) {
 	switch {
-	case l == nil:
+	case l == nil || !l.filter.selects(o):
 	case l.json != nil:
 		l.json.log(o)
 	default:

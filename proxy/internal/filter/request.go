@@ -3,9 +3,6 @@ package filter
 import (
 	"context"
 	"crypto/x509"
-	"encoding/binary"
-	"encoding/hex"
-	"math/rand/v2"
 	"net/netip"
 	"time"
 
@@ -43,6 +40,8 @@ type Request struct {
 	// Fetch sends a subrequest, and may be called only in Admit. The error is a *failure.Error. An
 	// error or a 5xx reply is logged and reported as a finding.
 	Fetch func(*Subrequest) (*Reply, error)
+	// RequestID returns the request's ID. It may be called in all phases.
+	RequestID func() string
 
 	Reserved []string // the headers of all Reservers of the site
 
@@ -58,14 +57,12 @@ type Request struct {
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
 	Buffer        string        // a proxy.Buffering
-	ID            string        // see RequestID; "" if no rule has used it
 	UpstreamHost  string        // the Host for members; "": the client's
 	UpstreamPath  []byte        // nil: not rewritten
 	UpstreamQuery []byte        // with its question mark; nil: not rewritten
 	HasDispatcher bool          // see Dispatcher
 
 	response Response // here, so that passing its address does not allocate
-	idBuf    [32]byte
 }
 
 // Site holds the state that a site's filters share. The counters and files survive a reload, which
@@ -77,17 +74,6 @@ type Site struct {
 	ProxyDetector rate.ProxyDetector        // finds an undeclared proxy among limited clients
 	Users         map[string]*htpasswd.File // by path
 	HashSlots     *htpasswd.HashLimiter
-}
-
-// RequestID returns the request's ID, 128 random bits in hex, generating it on first use.
-func (r *Request) RequestID() string {
-	if r.ID == "" {
-		var bits [16]byte
-		binary.BigEndian.PutUint64(bits[:], rand.Uint64())
-		binary.BigEndian.PutUint64(bits[8:], rand.Uint64())
-		r.ID = headers.UnsafeString(hex.AppendEncode(r.idBuf[:0], bits[:]))
-	}
-	return r.ID
 }
 
 // IsAnyClient reports whether the request is hypothetical and names no client.

@@ -35,6 +35,10 @@ const (
 	RefusedAmbiguous = "unclear"
 )
 
+// HeaderID carries the request ID, so that both agents log the same one. Older agents drop it and
+// never send it. It is read only in a trusted hop and only labels the request, so it is not signed.
+const HeaderID = "Backhand-Id"
+
 // HeaderKind tells the member's agent what the front knows about a request: "work", "stream",
 // "pinned" or the last two. It only affects statistics, so it is not signed. Older agents drop it
 // and never send it. Without it, the member reports its errors as load, so "work" is sent only for

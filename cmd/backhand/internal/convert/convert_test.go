@@ -90,6 +90,7 @@ var meanings = []struct{ what, text, want string }{
 	{"an inner site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...its own port`},
 	{"TLS never becomes plain text", server("listen 443 ssl; include certs.conf;"), `certificates = [...no such file...no certificate was found`},
 	{"nginx's TLS", server("listen 443 ssl; listen [::]:443 ssl; ssl_certificate /a; ssl_certificate_key /b; ssl_client_certificate /ca; ssl_verify_client on; root /www;"), `[{ cert = "/a", key = "/b" }]...client_ca = "/ca"...client_cert = true`},
+	{"a log of errors only", frontend("option httplog\noption dontlog-normal"), `min_status = 500`},
 	{"HAProxy's TLS", frontend("bind :443 ssl crt /a.pem ssl-min-ver TLSv1.3"), `{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
 	{"the Host of checks", frontend(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
 	{"files stay with a web server at a free port", server("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},

@@ -199,6 +199,10 @@ func (h haproxyConverter) convertGlobals(s scope) {
 	s.findEffective("retries").addNote(Approximated, "a request that cannot be sent is retried on other members")
 	if d := s.findEffective("option/httplog"); d != nil {
 		h.enableAccessLog(d)
+		if d := s.findEffective("option/dontlog-normal"); d != nil {
+			h.getOrAddTable("[log]").set("min_status", "500", d)
+			d.addNote(Approximated, "successful retries and the agent's own 4xx responses are not logged")
+		}
 	}
 	s.findEffective("stats/uri").addNote(Approximated, "the status page is at /backhand/, for addresses in status.allow")
 }

@@ -15,7 +15,8 @@ const (
 	reasonNoBodyEdits  = "the agent changes bodies only to compress responses: do this on the members"
 	reasonNoVariables  = "the agent has no variables: use when in a route, or a placeholder in a header"
 	reasonNoScripts    = "the agent runs no scripts: move this logic to the members"
-	reasonNoLogOptions = "the agent has one access log, in the combined or JSON format: see [log]"
+	reasonNoLogOptions = "the agent has one access log, in the combined or JSON format: see [log] " +
+		"for its filters and headers"
 	reasonNoTuning     = "the agent manages connections and buffers itself: see [proxy] for its limits"
 	reasonNoRetryRules = "retries are set by proxy.tries and route.retry_on"
 	reasonNoResolver   = "the agent uses the system's resolver"

@@ -74,8 +74,10 @@ func (c *checker) fetch(ctx context.Context, conn net.Conn, u *url.URL, userAgen
 	if err != nil {
 		return nil, fmt.Errorf("%v, but the body ends after %d bytes: %w", r, len(body), err)
 	}
-	if r.status >= http.StatusBadRequest && strings.HasPrefix(contentType, "text/plain") && len(body) <= maxQuotedBytes {
-		r.errorText = strings.Join(strings.Fields(string(body)), " ")
+	if r.status >= http.StatusBadRequest && strings.HasPrefix(contentType, "text/plain") {
+		if text, _, _ := strings.Cut(string(body), "\nRequest ID: "); len(text) <= maxQuotedBytes {
+			r.errorText = strings.Join(strings.Fields(text), " ")
+		}
 	}
 	return r, nil
 }

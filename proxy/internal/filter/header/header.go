@@ -71,14 +71,10 @@ func (e *Rule) expand(r *filter.Request, o template.Options) []byte {
 // Request edits the client's headers and the forwarding headers.
 type Request []Rule
 
-// Admit computes the values that all attempts share: the request ID and Host. An invalid Host
-// leaves the client's.
+// Admit computes the Host, which all attempts share. An invalid one leaves the client's.
 func (rules Request) Admit(r *filter.Request) error {
 	for i := range rules {
 		e := &rules[i]
-		if e.value.Has(template.ID) {
-			r.RequestID()
-		}
 		if e.lowerName == "host" {
 			if host := e.expand(r, template.Options{}); h1.ValidHost(host) {
 				r.UpstreamHost = headers.UnsafeString(host)

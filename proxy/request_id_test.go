@@ -1,0 +1,223 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var generatedID = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// withoutRequestID returns the body of a built-in error without its last line.
+func withoutRequestID(body string) string {
+	text, _, _ := strings.Cut(body, "Request ID: ")
+	return text
+}
+
+// addLoggingAgent starts an agent with a JSON log as member i of a farm. It trusts all proxies.
+func (l *lab) addLoggingAgent(name string, i int, farm string, h http.HandlerFunc) {
+	l.addNode(name, agentAt(i), farm)
+	l.serve(originAt(i), h)
+	l.agent(name, agentAt(i), &Site{
+		Origins: []*Origin{origin(farm, originAt(i))}, Log: &LogFields{}, ResponseHead: time.Minute,
+		Trusted: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
+	})
+}
+
+// idAt returns the ID of the agent's last request.
+func (l *lab) idAt(name string) string {
+	l.t.Helper()
+	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.last[name] == nil {
+		l.t.Fatalf("%s received no request", name)
+	}
+	return l.last[name].ID
+}
+
+func closeConnection(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
+	for _, proto := range []string{"HTTP/1.1", "HTTP/2.0"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.addNode("front", frontAddr)
+			l.addLoggingAgent("a", 0, "web", closeConnection)
+			l.addLoggingAgent("b", 1, "web", echo)
+			l.addLoggingAgent("auth", 2, "auth", named("ok"))
+			id := []Field{{Name: "X-Id", Value: "{id}"}}
+			l.agent("front", frontAddr, &Site{Routes: l.routes(Route{
+				Farm: "web", Chain: l.chain("order a b"),
+				Rules: Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
+			})})
+			tr := l.h2()
+			if proto == "HTTP/1.1" {
+				tr.Protocols = nil
+			}
+			res, err := (&http.Client{Transport: tr}).Get("http://example.com/")
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(res.Body)
+			_ = res.Body.Close()
+			got := append(field(string(body), "X-Id"), res.Header.Get("X-Id"), l.idAt("front"), l.idAt("a"), l.idAt("b"), l.idAt("auth"))
+			if res.Proto != proto || !generatedID.MatchString(got[0]) || !slices.Equal(got, slices.Repeat(got[:1], 6)) {
+				t.Errorf("%s: the IDs are %q", res.Proto, got)
+			}
+		})
+	}
+}
+
+func TestRequestIDIsSharedByHedge(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr).Interval = time.Hour
+		l.addLoggingAgent("b", 1, "web", named("b"))
+		l.nodes[1].Interval = time.Hour
+		l.nodes = l.nodes[1:] // pacedFarm adds the front again
+		static := l.pacedFarm(1, false, l.hedgedSite("order m0 b"))
+		l.earn(1)
+		if id := l.idAt("front"); id != "" {
+			t.Errorf("a successful request without a hop has the ID %q", id)
+		}
+		static[0].is(forEver, 200)
+		if r := l.get("/"); r.body != "b" || l.outcome().Hedge != hedgeWon || l.idAt("front") != l.idAt("b") {
+			t.Errorf("got %q; the front has %q and the member %q", r.body, l.idAt("front"), l.idAt("b"))
+		}
+	})
+}
+
+func TestRequestIDIsSharedByTunnel(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addLoggingAgent("a", 0, "web", func(w http.ResponseWriter, _ *http.Request) {
+			c, _, _ := http.NewResponseController(w).Hijack()
+			defer c.Close()
+			_, _ = io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+			_, _ = io.Copy(io.Discard, c)
+		})
+		l.agent("front", frontAddr, l.toWeb())
+		c := l.conn(clientAddr, frontAddr)
+		_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+		status := l.read(c, "GET").StatusCode
+		_, _ = io.WriteString(c, strings.Repeat("x", 100<<10)) // overwrites the buffers
+		_ = c.Close()
+		if id := l.idAt("front"); status != 101 || !generatedID.MatchString(id) || l.idAt("a") != id {
+			t.Errorf("got %d; the front has %q and the member %q", status, id, l.idAt("a"))
+		}
+	})
+}
+
+func TestRequestIDIsKeptOnlyFromTrustedProxy(t *testing.T) {
+	const proxyAddr = "192.0.2.200"
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr)
+		l.addLoggingAgent("a", 0, "web", echo)
+		site := l.toWeb()
+		site.Trusted = []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
+		l.agent("front", frontAddr, site)
+		for _, c := range []struct {
+			from, headers string
+			isKept        bool
+		}{
+			{proxyAddr, "X-Request-Id: abc-1", true},
+			{proxyAddr, "X-Request-Id: abc 1", false},
+			{proxyAddr, "X-Request-Id: abc-1\nX-Request-Id: abc-2", false},
+			{proxyAddr, "X_Request_Id: abc-1", false},
+			{proxyAddr, "Backhand-Id: abc-1", false},
+			{clientAddr, "X-Request-Id: abc-1", false},
+			{clientAddr, "Backhand-Id: abc-1\nBackhand_Id: abc-1", false},
+			{clientAddr, "Connection: Backhand-Id", false},
+		} {
+			r := l.sendTo(frontAddr, c.from, request("GET", "/", c.headers))
+			if id := l.idAt("front"); c.isKept != (id == "abc-1") || c.isKept == generatedID.MatchString(id) || l.idAt("a") != id {
+				t.Errorf("%+v: the front has %q and the member %q", c, id, l.idAt("a"))
+			}
+			if !slices.Equal(field(r.body, "X-Request-Id"), field(c.headers, "X-Request-Id")) ||
+				strings.Contains(r.body, "Backhand") || r.Header["X-Request-Id"] != nil {
+				t.Errorf("%+v: the origin received\n%s\nand the client %v", c, r.body, r.Header)
+			}
+		}
+		if l.sendTo(frontAddr, proxyAddr, request("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1")); l.idAt("front") != "" {
+			t.Errorf("an ID was determined needlessly: %q", l.idAt("front"))
+		}
+		// A released front sends no ID, and an untrusted hop cannot set one.
+		hop := fmt.Sprintf("Backhand-Hop: v1 %v web %s http", idOf("front"), clientAddr)
+		for from, header := range map[string]string{"10.0.0.1": "X-Other: 1", clientAddr: "Backhand-Id: abc-1"} {
+			r := l.sendTo(agentAt(0), from, request("GET", "/", hop, header, "X-Request-Id: abc-1"))
+			if !generatedID.MatchString(l.idAt("a")) || (r.StatusCode == 200) != (from != clientAddr) {
+				t.Errorf("a hop from %s got %d and the ID %q", from, r.StatusCode, l.idAt("a"))
+			}
+		}
+	})
+}
+
+func TestErrorResponsesShowRequestID(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.addNode("front", frontAddr).Interval = time.Hour
+		l.addLoggingAgent("a", 0, "web", func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "POST" {
+				closeConnection(w, r)
+			}
+			if r.Header.Get("Grpc-Timeout") != "" {
+				<-r.Context().Done()
+			}
+			if id := r.FormValue("id"); id != "" {
+				w.Header().Set("X-Request-Id", id)
+			}
+			w.WriteHeader(500)
+		})
+		pages := pagesOf(t, "page", "5xx")
+		pages.InterceptErrors = new(true)
+		header := func(f Field) Rules { return Rules{ResponseFields: []Field{f}} }
+		l.agent("front", frontAddr, &Site{Routes: l.routes(
+			Route{Farm: "web", Chain: l.chain()},
+			Route{Path: "/empty", Farm: "none", Chain: l.chain()},
+			Route{Path: "/answer", Answer: 404},
+			Route{Path: "/redirect", Redirect: "/"},
+			Route{Path: "/page", Rules: Rules{Responses: pages}},
+			Route{Path: "/set", Rules: header(Field{Name: "x-request-id", Value: "{id}"})},
+			Route{Path: "/add", Rules: header(Field{Name: "X-Request-Id", Value: "{id}", Add: true})},
+			Route{Path: "/remove", Rules: header(Field{Name: "X-Request-Id"})},
+		)})
+		for _, c := range []struct {
+			method, target, header string
+			inBody                 bool
+		}{
+			{"GET", "/empty", "{id}", true},
+			{"HEAD", "/empty", "{id}", false},
+			{"GET", "/malformed target", "{id}", true},
+			{"POST", "/", "{id}", true}, // an error of the member's agent
+			{"POST", "/set", "{id}", true},
+			{"POST", "/add", "{id}", true},
+			{"POST", "/remove", "", true},
+			{"POST", "/page", "{id}", false},
+			{"GET", "/page", "{id}", false},
+			{"GET", "/page?id=app", "app", false},
+			{"GET", "/", "", false},
+			{"GET", "/?id=app", "app", false},
+			{"GET", "/answer", "", false},
+			{"GET", "/redirect", "", false},
+		} {
+			r := l.send(request(c.method, c.target))
+			id := l.idAt("front")
+			if r.StatusCode >= 400 && !generatedID.MatchString(id) {
+				t.Errorf("%+v: the outcome has the ID %q", c, id)
+			}
+			if strings.Join(r.Header["X-Request-Id"], ",") != strings.ReplaceAll(c.header, "{id}", id) ||
+				strings.HasSuffix(r.body, ".\nRequest ID: "+id+"\n") != c.inBody || !c.inBody && strings.Contains(r.body, "ID") {
+				t.Errorf("%+v with the ID %s: got %d %v %q", c, id, r.StatusCode, r.Header, r.body)
+			}
+		}
+		r := l.send(request("PUT", "/", "Content-Type: application/grpc", "Grpc-Timeout: 1S"))
+		if id := l.idAt("front"); r.Header.Get("Grpc-Status") != "4" || r.Header.Get("X-Request-Id") != id || r.body != "" {
+			t.Errorf("a gRPC deadline with the ID %q: got %v %q", id, r.Header, r.body)
+		}
+	})
+}
