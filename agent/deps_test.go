@@ -93,6 +93,8 @@ var arrows = map[string]string{
 
 	"agent/internal/routedrift": "gossip/node",
 
+	"agent/internal/eventlog": "agent/internal/component gossip/node status",
+
 	"agent/internal/component": "agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
 	"agent/internal/listeners": "agent/config agent/internal/upgrade agent/internal/component proxy status",
@@ -107,7 +109,7 @@ var arrows = map[string]string{
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/channel agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
-		"proxy proxy/h1 status status/athena",
+		"agent/internal/eventlog proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 

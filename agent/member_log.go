@@ -13,7 +13,7 @@ import (
 )
 
 // availabilityLog logs members that become unavailable or recover, with reason and duration. It
-// writes at most one line per second, because a failed switch can take out hundreds at once.
+// writes at most two lines per second, because a failed switch can take out hundreds at once.
 type availabilityLog struct {
 	lastCheck time.Time
 	members   map[string]availability // by Member.Key
@@ -24,6 +24,8 @@ type availability struct {
 	reason   string // why it is unavailable; empty if available
 	since    time.Time
 	lastSeen time.Time // last check that included the member
+	name     string
+	isNew    bool // unavailable when first seen, and not logged yet
 }
 
 const (
@@ -41,7 +43,7 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	if c.members == nil {
 		c.members = map[string]availability{}
 	}
-	var out, back []string
+	var out, back, removed []string
 	level := slog.LevelInfo // unless a change was unintended
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
@@ -52,11 +54,17 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 			before, seen := c.members[m.Key]
 			next := availability{reason: reason, since: before.since, lastSeen: now}
 			name := f.Name + "/" + node.Printable(m.Name)
+			next.name = name
+			if reason == "" && m.Live.Unreachable(now) {
+				reason, next.reason = "unreachable", "unreachable"
+			}
 			switch {
 			case !seen:
-				next.since = now
-			case before.reason == "" && reason != "":
-				next.since = now
+				next.since, next.isNew = now, reason != ""
+			case (before.reason == "" || before.isNew) && reason != "":
+				if !before.isNew {
+					next.since = now
+				}
 				out = append(out, fmt.Sprintf("%s: %s", name, node.Printable(reason)))
 				if !isDeliberatelyOut(f, m) {
 					level = slog.LevelWarn
@@ -71,7 +79,13 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	for key, k := range c.members {
 		if k.lastSeen != now {
 			delete(c.members, key)
+			if k.reason != "" {
+				removed = append(removed, k.name)
+			}
 		}
+	}
+	if removed != nil {
+		log.Info("unavailable members were removed", "removed", joinTruncated(removed))
 	}
 	switch {
 	case out != nil && back != nil:

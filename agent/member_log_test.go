@@ -52,7 +52,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 	states[7], states[8] = node.Up, node.Draining
 	check(62*time.Second, `level=INFO msg="some members became unavailable and others are available again" out="web/www08: draining" back="web/www07 after 1m1s: draining"`)
 	states[8] = node.Leaving
-	check(63*time.Second, "") // that it drains was said
+	check(63*time.Second, `level=INFO msg="unavailable members were removed" removed=web/www08`)
 	states[9] = node.State(9)
 	check(64*time.Second, `level=WARN msg="members became unavailable" out="web/www09: state unknown"`)
 	for i := 20; i < 100; i++ {
@@ -61,4 +61,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 	if got := said(65 * time.Second); strings.Count(got, "\n") != 0 || !strings.HasSuffix(got, `web/www27: draining; and 72 more"`) {
 		t.Errorf("of eighty at once:\n%s", got)
 	}
+	states[8] = node.Draining // unavailable when first seen
+	check(66*time.Second, "")
+	check(67*time.Second, `level=INFO msg="members became unavailable" out="web/www08: draining"`)
 }

@@ -9,7 +9,7 @@ import (
 // Event is an entry in the event log, such as a member outage, client errors or an operator
 // command.
 type Event struct {
-	ID     uint64    `json:"id"` // counts from 1 since the agent started
+	ID     uint64    `json:"id"` // increases, also across restarts if events are stored
 	At     time.Time `json:"at"`
 	Until  time.Time `json:"until,omitzero"` // zero while ongoing; At if instantaneous
 	Member string    `json:"member,omitempty"`
@@ -18,6 +18,9 @@ type Event struct {
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
+	// EndUnknown is set if the agent stopped during the event. Until is then the last time at which
+	// the event is known to have been ongoing.
+	EndUnknown bool `json:"end_unknown,omitempty"`
 }
 
 const (
@@ -27,35 +30,96 @@ const (
 
 // eventLog holds the last maxEvents events, oldest first.
 type eventLog struct {
-	list   []*Event
-	lastID uint64
+	list     []*Event
+	lastID   uint64
+	onChange func(Event) // may be nil
 }
 
-// add stores a sanitized copy of e and returns it, so that the caller can set Until later.
+// add stores a sanitized copy of e with a new ID. After changing the result, call publish.
 func (l *eventLog) add(e Event) *Event {
+	e.ID = l.lastID + 1
+	stored := l.insert(e)
+	l.publish(stored)
+	return stored
+}
+
+func (l *eventLog) insert(e Event) *Event {
 	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who} {
-		*s = truncate(sanitize(*s), maxEventText)
+		*s = cleanEventText(*s)
 	}
-	l.lastID++
-	e.ID = l.lastID
+	l.lastID = e.ID
 	if len(l.list) == maxEvents {
 		// A flapping member must not evict ongoing events or operator actions.
-		i := max(0, slices.IndexFunc(l.list[:maxEvents/2], func(e *Event) bool { return !e.Until.IsZero() && e.Who == "" }))
+		i := max(0, slices.IndexFunc(l.list[:maxEvents/2], func(e *Event) bool {
+			return !e.Until.IsZero() && !e.EndUnknown && e.Who == ""
+		}))
 		l.list = slices.Delete(l.list, i, i+1)
 	}
 	l.list = append(l.list, &e)
 	return &e
 }
 
+func cleanEventText(s string) string { return truncate(sanitize(s), maxEventText) }
+
+// publish reports a new or changed event.
+func (l *eventLog) publish(e *Event) {
+	if l.onChange != nil {
+		l.onChange(e.withWallClock(time.Now()))
+	}
+}
+
+// begin adds an ongoing event, or continues the same event if a restart or an upgrade has
+// interrupted it. After a long interruption, only the start time can prove that it is the same.
+func (l *eventLog) begin(e Event, now time.Time) *Event {
+	for _, old := range l.list {
+		if !old.EndUnknown || old.Member != e.Member || old.Farm != e.Farm || old.State != e.State {
+			continue
+		}
+		if now.Sub(old.Until).Abs() <= eventResumeWindow || e.At.Sub(old.At).Abs() < time.Second {
+			old.EndUnknown = false
+			l.setEnd(old, time.Time{})
+			return old
+		}
+	}
+	return l.add(e)
+}
+
+// setEnd ends an event, or reopens it if until is zero.
+func (l *eventLog) setEnd(e *Event, until time.Time) {
+	if !e.Until.Equal(until) {
+		e.Until = until
+		l.publish(e)
+	}
+}
+
+// ResumeEvents puts the events of earlier processes, in ascending order of ID, before those that h
+// already has, which get new IDs. From then on, h calls onChange for each of its own events and
+// each change to an event. onChange must not block or use h. Call ResumeEvents once, before Run.
+func (h *History) ResumeEvents(earlier []Event, onChange func(Event)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	own := h.events.list
+	h.events = eventLog{onChange: onChange}
+	for _, e := range earlier {
+		h.events.insert(e)
+	}
+	for _, e := range own {
+		h.events.add(*e)
+	}
+}
+
 // newestFirst returns copies of the events, with times adjusted by toWallClock.
 func (l *eventLog) newestFirst(now time.Time) []Event {
 	out := make([]Event, 0, len(l.list))
 	for _, stored := range slices.Backward(l.list) {
-		e := *stored
-		e.At, e.Until = toWallClock(e.At, now), toWallClock(e.Until, now)
-		out = append(out, e)
+		out = append(out, stored.withWallClock(now))
 	}
 	return out
+}
+
+func (e Event) withWallClock(now time.Time) Event {
+	e.At, e.Until = toWallClock(e.At, now), toWallClock(e.Until, now)
+	return e
 }
 
 // toWallClock strips the monotonic reading from t. If the system clock was stepped since t, the
@@ -73,12 +137,15 @@ const (
 	minGroupEventMembers = 6
 	// A member that fails again within eventReopenWindow continues its previous event.
 	eventReopenWindow = 6 * time.Second
+	// An event continues in a new process that sees the same condition within eventResumeWindow.
+	eventResumeWindow = 10 * time.Second
 	// eventStateErrors is the State of an event in which a farm's clients got errors.
 	eventStateErrors = "errors"
 )
 
 // incident tracks an event of one or more members. It ends when the last leaves the condition.
 type incident struct {
+	log           *eventLog
 	event         *Event
 	condition     Condition
 	activeMembers int // members still in the condition
@@ -94,8 +161,13 @@ func (m *memberStatus) eventState() string {
 
 // updateEvent refreshes the state and reason, as when an unreachable member later turns silent.
 func (e *incident) updateEvent(m *memberStatus, now time.Time) {
-	if e.event.Member != "" && e.event.Who == "" { // operator actions are never rewritten
-		e.event.State, e.event.Why = m.eventState(), m.describeProblem(now)
+	if e.event.Member == "" || e.event.Who != "" { // operator actions are never rewritten
+		return
+	}
+	state, why := m.eventState(), cleanEventText(m.describeProblem(now))
+	if state != e.event.State || why != e.event.Why {
+		e.event.State, e.event.Why = state, why
+		e.log.publish(e.event)
 	}
 }
 
@@ -103,7 +175,7 @@ func (e *incident) updateEvent(m *memberStatus, now time.Time) {
 func (p *memberHistory) leaveIncident(now time.Time) {
 	if e := p.incident; e != nil && p.condition == e.condition {
 		if e.activeMembers--; e.activeMembers == 0 {
-			e.event.Until = now
+			e.log.setEnd(e.event, now)
 		}
 	}
 }
@@ -121,7 +193,8 @@ func (h *History) openIncidents(changed []*memberStatus, cs *clusterStatus) {
 			}
 		case e != nil && e.condition == p.condition && e.condition != Aside && cs.now.Sub(e.event.Until) < eventReopenWindow:
 			e.activeMembers++
-			e.event.Until, p.conditionSince = time.Time{}, e.event.At
+			p.conditionSince = e.event.At
+			h.events.setEnd(e.event, time.Time{})
 		default:
 			w := transition{m.member.Farm, m.eventState()}
 			if byTransition[w] = append(byTransition[w], m); len(byTransition[w]) == 1 {
@@ -149,28 +222,36 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	if len(members) > 1 {
 		e.Member, e.Why = "", trackedCause{}.withMembers(members).subjectText()+": "+e.Why
 	}
-	all := &incident{event: h.events.add(e), condition: first.condition, activeMembers: len(members)}
+	all := &incident{
+		log: &h.events, event: h.events.begin(e, cs.now), condition: first.condition, activeMembers: len(members),
+	}
 	for _, m := range members {
 		m.history.incident = all
 	}
 }
 
-// recordOutages keeps an event open for each farm while its clients get errors.
+// recordOutages keeps an event open for each farm while its clients get errors. Errors that stop
+// and return are a new event. A short dip below the critical ratio is not, so that a ratio near the
+// threshold does not create an event every other second.
 func (h *History) recordOutages(now time.Time) {
-	ongoing := map[string]bool{}
+	levels := map[string]Level{}
 	for _, c := range h.causes {
-		if c.kind != causeFailedRequests || c.Level != LevelErrors {
+		if c.kind != causeFailedRequests || !c.Until.IsZero() {
 			continue
 		}
-		ongoing[c.subject] = true
-		if h.outages[c.subject] == nil {
-			h.outages[c.subject] = h.events.add(Event{At: now, Farm: c.Farm, State: eventStateErrors, Why: c.subjectText() + ": " + c.What})
+		levels[c.subject] = c.Level
+		if c.Level == LevelErrors && h.outages[c.subject] == nil {
+			e := Event{At: now, Farm: c.Farm, State: eventStateErrors, Why: c.subjectText() + ": " + c.What}
+			h.outages[c.subject] = h.events.begin(e, now)
 		}
-		h.outages[c.subject].Until = c.Until
 	}
 	for farm, e := range h.outages {
-		if !ongoing[farm] {
-			e.Until = cmp.Or(e.Until, now)
+		if levels[farm] == LevelErrors {
+			h.events.setEnd(e, time.Time{})
+			continue
+		}
+		h.events.setEnd(e, cmp.Or(e.Until, now))
+		if levels[farm] == LevelWell || now.Sub(e.Until) >= eventReopenWindow {
 			delete(h.outages, farm)
 		}
 	}
@@ -186,6 +267,10 @@ func (e Event) durationText(now time.Time) string {
 	switch {
 	case e.Until.IsZero():
 		return formatRoughDuration(now.Sub(e.At)) + " so far"
+	case e.EndUnknown && e.Until.Sub(e.At) < time.Second:
+		return "end unknown"
+	case e.EndUnknown:
+		return "for at least " + formatRoughDuration(e.Until.Sub(e.At))
 	case e.Until.Equal(e.At):
 		return ""
 	}

@@ -98,6 +98,12 @@ var findingKinds = []findingKind{
 		fix:     "Fix the file. See [error pages](error-pages.md).",
 	},
 	{
+		name: "events",
+		meaning: "Events cannot be saved in `state_dir`, or the event file was damaged or from a " +
+			"newer release when the agent started.",
+		fix: "Check disk space and permissions. See [event history](operations.md#event-history).",
+	},
+	{
 		name:    "farm",
 		meaning: "A route's farm has no members, or none is available.",
 		fix:     "Check the farm name, the health checks and the drain state.",

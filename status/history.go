@@ -22,8 +22,8 @@ const (
 )
 
 // History records events, 15 minutes of each farm and one minute of each member for the status
-// page. It is held in memory and has the same size limits as a [View]. It is safe for concurrent
-// use.
+// page. It is held in memory and has the same size limits as a [View]; [History.ResumeEvents] lets
+// its owner store events. It is safe for concurrent use.
 type History struct {
 	src            Source
 	requestMetrics *requestMetrics
