@@ -33,6 +33,7 @@ require (
 	golang.org/x/crypto v0.58.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
 	golang.org/x/net v0.62.0 // ipv4: groups, interfaces and TTL of multicast
 	golang.org/x/sys v0.49.0 // socket options, namespaces in tests, the width of a terminal
+	golang.org/x/text v0.43.0 // the width of East Asian characters in terminal tables
 	google.golang.org/grpc v1.85.0 // tests: calls of gRPC through the proxy
 	pgregory.net/rapid v1.3.0 // tests: laws that hold for any input
 )
@@ -63,7 +64,6 @@ require (
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/vishvananda/netns v0.0.5 // indirect
 	golang.org/x/sync v0.24.0 // indirect
-	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/tools v0.51.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect

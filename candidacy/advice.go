@@ -105,13 +105,13 @@ func (a *adviser) checkHerding() {
 		case st.name == "byLoad" && a.hasStep("addPrediction") && a.hasStep("orElse"):
 		case st.name == "byLoad":
 			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
-				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
+				"per member per gossip.interval (REQ/BEAT in 'backhand status'), they choose the same few "+
 				"members; add \"byTraffic\" after it or, to keep choosing by load average, "+
 				"\"addPrediction\" and \"orElse\"", st.text)
 			return
 		case st.Sorts:
 			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
-				"per member per gossip.interval (K in 'backhand status'), they choose the same few "+
+				"per member per gossip.interval (REQ/BEAT in 'backhand status'), they choose the same few "+
 				"members; use \"auto\" to avoid this", st.text)
 			return
 		}

@@ -149,12 +149,12 @@ func (r Row) workersCell() string {
 	return fmt.Sprintf("%d/%d", r.Service.Idle, r.Service.Workers)
 }
 
-// serveTimeCell is mod_backhand's "~ms/req [#req]" column.
+// serveTimeCell shows the mean time and the number of the requests served for other agents.
 func (r Row) serveTimeCell() string {
 	if r.Service == nil || r.Service.Served == 0 {
 		return missingValue
 	}
-	return fmt.Sprintf("%s [%s]", formatDecimal(1000*r.Service.ServeTime), formatCount(r.Service.Served))
+	return fmt.Sprintf("%s (%s)", formatLatency(r.Service.ServeTime), formatCount(r.Service.Served))
 }
 
 func (r Row) speedCell() string {
@@ -164,11 +164,35 @@ func (r Row) speedCell() string {
 	return formatDecimal(r.Host.Speed)
 }
 
+// inFlight returns the member's open requests, or -1 if they are unknown. If requests do not pass
+// an agent at the member, this agent's own count may be the only one.
+func (r *Row) inFlight() int64 {
+	switch {
+	case r.Physical:
+		return r.Outstanding
+	case r.Service == nil:
+		return -1
+	case !r.Direct && !r.Untrusted:
+		return int64(r.Service.InFlight)
+	case r.Chosen == 0 && r.Service.InFlight == 0:
+		return -1
+	}
+	return max(int64(r.Service.InFlight), r.Outstanding)
+}
+
 func (r Row) inFlightCell() string {
-	if r.Service == nil {
+	if n := r.inFlight(); n >= 0 {
+		return strconv.FormatInt(n, 10)
+	}
+	return missingValue
+}
+
+// rateCell formats one of the member's rates.
+func (r Row) rateCell(perSecond float64) string {
+	if r.Farm == "" {
 		return missingValue
 	}
-	return strconv.Itoa(r.Service.InFlight)
+	return formatRate(perSecond)
 }
 
 // requestsCell shows the requests that this agent sent to the member and their share of the farm's.

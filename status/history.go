@@ -71,6 +71,7 @@ type memberHistory struct {
 	chosen, failed              counterReading
 	requests, errors, busySlots slidingWindow
 	localFailures               slidingWindow // includes transit failures that its agent cannot see
+	latency                     latencyWindow
 	timeline                    []byte
 	failures                    []Failure // newest first
 
@@ -194,6 +195,7 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 	}
 	p, w := m.history, m.announcedLoad()
 	p.lastSampleAt = h.lastSampleAt
+	p.latency.advance(live, h.lastSampleAt)
 	sentRate := p.chosen.advanceTo(m.timesChosen) / seconds
 	if !m.member.Answers() {
 		w.requestRate, w.busySlots = sentRate, cmp.Or(sentRate*live.Latency().Seconds(), float64(live.Active()))

@@ -18,7 +18,7 @@ type memberAttribute struct {
 	sortValue  func(*Row) float64 // sorted descending; if nil, the text is sorted
 }
 
-// memberAttributes lists all attributes, name and state first. Age to CPU idle are mod_backhand's.
+// memberAttributes lists all attributes, name and state first.
 func (v *View) memberAttributes() []memberAttribute {
 	host := func(key, title string, value func(*Host) float64, text func(float64) string) memberAttribute {
 		return memberAttribute{
@@ -47,22 +47,24 @@ func (v *View) memberAttributes() []memberAttribute {
 		{"busy", "Busy", Row.utilizationCell, func(r *Row) float64 { return *cmp.Or(r.Busy, new(-1.0)) }},
 		own("requests", "Requests/s", func(r *Row) float64 { return r.Rate }, formatRate),
 		own("errors", "Errors/s", func(r *Row) float64 { return r.Errors }, formatRate),
-		own("latency", "Latency", func(r *Row) float64 { return r.Latency }, formatLatency),
-		{"age", "Age", Row.ageCell, func(r *Row) float64 { return *cmp.Or(r.UpdateAge, &cmp.Or(r.Host, &zeroHost).Age) }},
+		own("latency", "Mean latency", func(r *Row) float64 { return r.Latency }, formatLatency),
+		own("p50", "p50", func(r *Row) float64 { return r.P50 }, formatLatency),
+		own("p99", "p99", func(r *Row) float64 { return r.P99 }, formatLatency),
+		{"age", "Last heard", Row.ageCell, func(r *Row) float64 { return *cmp.Or(r.UpdateAge, &cmp.Or(r.Host, &zeroHost).Age) }},
 		{"address", "Address", func(r Row) string { return r.Address }, nil},
 		host("mem", "Total mem", func(h *Host) float64 { return float64(h.MemTotal) }, bytes),
 		host("avail", "Avail mem", func(h *Host) float64 { return float64(h.MemAvailable) }, bytes),
-		{"workers", "Ready/total", Row.workersCell, service(func(s *Service) float64 { return float64(s.Idle) })},
-		{"serve", "~ms/req [#req]", Row.serveTimeCell, service(func(s *Service) float64 { return s.ServeTime })},
-		{"speed", "Speed", Row.speedCell, func(r *Row) float64 { return cmp.Or(r.Host, &zeroHost).Speed }},
+		{"workers", "Idle workers", Row.workersCell, service(func(s *Service) float64 { return float64(s.Idle) })},
+		{"serve", "Mean time (served)", Row.serveTimeCell, service(func(s *Service) float64 { return s.ServeTime })},
+		{"speed", "CPU speed", Row.speedCell, func(r *Row) float64 { return cmp.Or(r.Host, &zeroHost).Speed }},
 		host("cpus", "CPUs", func(h *Host) float64 { return float64(h.CPUs) }, formatStatValue),
-		host("load", "Load/HWM", func(h *Host) float64 { return h.Load }, func(l float64) string { return formatDecimal(l) + "/" + formatHighWater(v.HighWater) }),
+		host("load", "Load average", func(h *Host) float64 { return h.Load }, formatDecimal),
 		host("idle", "CPU idle", func(h *Host) float64 { return h.CPUIdle }, formatPercent),
-		{"flight", "In flight", Row.inFlightCell, service(func(s *Service) float64 { return float64(s.InFlight) })},
+		{"flight", "In flight", Row.inFlightCell, func(r *Row) float64 { return float64(r.inFlight()) }},
 		{"share", "Sent from here", Row.requestsCell, func(r *Row) float64 { return float64(r.Chosen) }},
 		{title: "In flight from here", text: Row.outstandingCell},
-		{title: "Load", text: Row.loadCell},
-		{title: "Slots", text: Row.slotsCell},
+		{title: "Open requests", text: Row.loadCell},
+		{title: "Capacity", text: Row.slotsCell},
 		{title: "Agent", text: Row.agentCell},
 		{title: "Flags", text: Row.flagsCell},
 		{title: "Labels", text: func(r Row) string { r.Zone = ""; return r.zoneAndLabelsCell() }},
@@ -72,6 +74,26 @@ func (v *View) memberAttributes() []memberAttribute {
 		all = append(all, memberAttribute{"key", "Key", Row.keyCell, nil})
 	}
 	return all
+}
+
+// attributeHelp returns the explanations of the attributes whose titles do not say it all, by key.
+func (v *View) attributeHelp() map[string]string {
+	return map[string]string{
+		"candidate": helpCandidate, "busy": helpBusy, "age": helpAge, "workers": helpWorkers,
+		"requests": v.trafficHelp(), "errors": v.trafficHelp(), "flight": v.trafficHelp(),
+		"latency": "time to response headers of about the last 20 requests from " + v.Agent.Name,
+		"p50":     v.latencyHelp(), "p99": v.latencyHelp(),
+		"serve": helpServeTime, "speed": helpSpeed, "share": v.sentHelp(),
+	}
+}
+
+// legend explains the columns of the member table.
+func (p page) legend() (entries []legendEntry) {
+	help := p.attributeHelp()
+	for _, a := range p.memberAttributes() {
+		entries = addToLegend(entries, a.title, help[a.key])
+	}
+	return entries
 }
 
 // Read-only defaults for rows without a Host or Service.
@@ -85,6 +107,7 @@ const rowsPerPage = 100
 type htmlTable struct {
 	Headers []columnHeader
 	Rows    []tableRow
+	Legend  []legendEntry
 	Pages   []link // empty if there is only one page; the current page has no Href
 }
 
@@ -120,6 +143,7 @@ func (p page) Table() (t htmlTable) {
 		h.link = link{c.title, p.Options.LinkWith("sort", next)}
 		t.Headers = append(t.Headers, h)
 	}
+	t.Legend = p.legend()
 	rows := p.MatchingRows()
 	slices.SortStableFunc(rows, by.compare)
 	if reverse {
@@ -175,12 +199,13 @@ func (c pageOptions) paginate(rows []*Row) (_ []*Row, pages []link) {
 type memberDetails struct {
 	Row
 	StateLabel string
-	Attributes [][2]string
+	Attributes [][3]string // title, value and explanation
 }
 
 // Details returns the details of the selected member, one entry per farm that it serves.
 func (p page) Details() truncatedList[memberDetails] {
 	var all []memberDetails
+	help := p.attributeHelp()
 	for i := range p.Rows {
 		if p.Rows[i].Name != p.Options.Member {
 			continue
@@ -188,7 +213,7 @@ func (p page) Details() truncatedList[memberDetails] {
 		d := memberDetails{Row: p.Rows[i], StateLabel: p.Rows[i].stateLabel()}
 		for _, f := range p.memberAttributes()[2:] {
 			if text := orMissing(f.text(d.Row)); text != missingValue {
-				d.Attributes = append(d.Attributes, [2]string{f.title, text})
+				d.Attributes = append(d.Attributes, [3]string{f.title, text, help[f.key]})
 			}
 		}
 		all = append(all, d)
@@ -217,13 +242,13 @@ func (r Row) loadCell() string {
 func (r Row) slotsCell() string {
 	switch s := r.Service; {
 	case s != nil && s.Mu > 0 && s.Learned:
-		return formatStatValue(s.Slots) + " (learned), each serves " + formatRate(s.Mu) + "/s"
+		return formatStatValue(s.Slots) + " requests at once (learned), " + formatRate(s.Slots*s.Mu) + "/s"
 	case s != nil && s.Mu > 0:
-		return formatStatValue(s.Slots) + ", each serves " + formatRate(s.Mu) + "/s"
+		return formatStatValue(s.Slots) + " requests at once, " + formatRate(s.Slots*s.Mu) + "/s"
 	case s != nil, r.Capacity > 0:
-		return formatStatValue(r.capacity())
+		return formatStatValue(r.capacity()) + " requests at once"
 	case r.Physical:
-		return "capacity is not configured"
+		return "not configured"
 	}
 	return missingValue
 }

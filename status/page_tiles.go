@@ -131,6 +131,9 @@ func (p page) newMemberTile(r *Row, unit float64, hideNames bool) memberTile {
 		t.Class += " f" + strconv.Itoa(int(math.Ceil(20**r.Busy-0.1)))
 		t.Title += ", " + formatPercent(*r.Busy) + " busy"
 	}
+	if r.P99 > 0 && !hideNames {
+		t.Title += ", p99 " + formatLatency(r.P99)
+	}
 	if version := r.versionLabel(); version != "" {
 		t.Title += ", version " + version
 	}

@@ -10,59 +10,67 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
-// maxCellWidth is the maximum number of characters shown of a name.
+// maxCellWidth is the maximum number of characters that the page shows of a name.
 const maxCellWidth = 32
 
-// textColumn is a column of a terminal table.
-type textColumn struct {
-	title      string
-	alignRight bool
-	// In a narrow terminal, the columns with the highest dropPriority go first. 0 is never dropped.
-	dropPriority int
-	cell         func(v *View, r Row) string
+// memberColumn is a column of the terminal's member table.
+type memberColumn struct {
+	textColumn
+	cell func(Row) string
 }
 
-func memberColumns() []textColumn {
-	host := func(f func(v *View, h *Host) string) func(*View, Row) string {
-		return func(v *View, r Row) string { return r.hostCell(func(h *Host) string { return f(v, h) }) }
+// memberColumns returns the columns after the name.
+func (v *View) memberColumns() []memberColumn {
+	text := func(title string, priority int, help string, cell func(Row) string) memberColumn {
+		return memberColumn{textColumn{title: title, dropPriority: priority, help: help}, cell}
 	}
-	row := func(f func(Row) string) func(*View, Row) string {
-		return func(_ *View, r Row) string { return f(r) }
+	number := func(title string, priority int, help string, cell func(Row) string) memberColumn {
+		return memberColumn{textColumn{title: title, alignRight: true, dropPriority: priority, help: help}, cell}
 	}
-	return []textColumn{
-		{"#", true, 2, row(func(r Row) string { return strconv.Itoa(r.Entry) })},
-		{"HOSTNAME", false, 0, row(Row.nameCell)},
-		{"FARM", false, 3, row(func(r Row) string { return orMissing(r.Farm) })},
-		{"STATE", false, 0, row(func(r Row) string { return string(r.State) })},
-		{"VERSION", false, 2, row(func(r Row) string { return orMissing(r.versionLabel()) })},
-		{"CANDIDATE", false, 1, row(Row.candidateCell)},
-		{"AGE", true, 1, row(Row.ageCell)},
-		{"KEY", false, 4, row(Row.keyCell)},
-		{"ADDRESS", false, 5, row(func(r Row) string { return orMissing(r.Address) })},
-		{"TOTAL MEM", true, 11, host(func(_ *View, h *Host) string { return formatBytes(h.MemTotal) })},
-		{"AVAIL MEM", true, 8, host(func(_ *View, h *Host) string { return formatBytes(h.MemAvailable) })},
-		{"READY/TOTAL", true, 9, row(Row.workersCell)},
-		{"~MS/REQ [#REQ]", true, 7, row(Row.serveTimeCell)},
-		{"SPEED", true, 12, row(Row.speedCell)},
-		{"CPUS", true, 10, host(func(_ *View, h *Host) string { return strconv.Itoa(h.CPUs) })},
-		{"LOAD/HWM", true, 5, host(func(v *View, h *Host) string { return formatDecimal(h.Load) + "/" + formatHighWater(v.HighWater) })},
-		{"CPU IDLE", true, 6, host(func(_ *View, h *Host) string { return formatPercent(h.CPUIdle) })},
-		{"IN FLIGHT", true, 5, row(Row.inFlightCell)},
-		{"FROM HERE", true, 8, row(Row.outstandingCell)},
-		{"SHARE", true, 2, row(Row.requestsCell)},
-		{"FLAGS", false, 6, row(Row.flagsCell)},
-		{"PUSHED", false, 12, row(Row.statsCell)},
-		{"ZONE, LABELS", false, 13, row(Row.zoneAndLabelsCell)},
-		{"REASON", false, 4, row(func(r Row) string { return r.Why })},
+	host := func(cell func(*Host) string) func(Row) string {
+		return func(r Row) string { return r.hostCell(cell) }
+	}
+	key := Row.keyCell
+	if v.Keys == nil {
+		key = func(Row) string { return "" }
+	}
+	return []memberColumn{
+		text("FARM", 0, "", func(r Row) string { return orMissing(r.Farm) }),
+		text("STATE", 0, "", func(r Row) string { return string(r.State) }),
+		text("VERSION", 1, "", func(r Row) string { return orMissing(r.versionLabel()) }),
+		text("CANDIDATE", 6, helpCandidate, Row.candidateCell),
+		number("AGE", optionalColumn+1, helpAge, Row.ageCell),
+		text("KEY", detailColumn, "the cluster key that it encrypts with", key),
+		text("ADDRESS", optionalColumn, "", func(r Row) string { return orMissing(r.Address) }),
+		number("BUSY", 7, helpBusy, Row.utilizationCell),
+		number("REQ/S", 5, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Rate) }),
+		number("ERR/S", 4, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Errors) }),
+		number("IN FLIGHT", 1, v.trafficHelp(), Row.inFlightCell),
+		number("P50", 2, v.latencyHelp(), func(r Row) string { return formatLatency(r.P50) }),
+		number("P99", 3, v.latencyHelp(), func(r Row) string { return formatLatency(r.P99) }),
+		number("FROM HERE", detailColumn+2, "requests in flight from "+v.Agent.Name, Row.outstandingCell),
+		number("SHARE", detailColumn, v.sentHelp(), Row.requestsCell),
+		number("MEAN TIME (SERVED)", detailColumn+3, helpServeTime, Row.serveTimeCell),
+		number("IDLE WORKERS", detailColumn+5, helpWorkers, Row.workersCell),
+		number("TOTAL MEM", detailColumn+7, "", host(func(h *Host) string { return formatBytes(h.MemTotal) })),
+		number("AVAIL MEM", detailColumn+4, "", host(func(h *Host) string { return formatBytes(h.MemAvailable) })),
+		number("CPUS", detailColumn+6, "", host(func(h *Host) string { return strconv.Itoa(h.CPUs) })),
+		number("CPU SPEED", detailColumn+8, helpSpeed, Row.speedCell),
+		number("LOAD AVG", detailColumn+1, "", host(func(h *Host) string { return formatDecimal(h.Load) })),
+		number("CPU IDLE", detailColumn+2, "", host(func(h *Host) string { return formatPercent(h.CPUIdle) })),
+		text("FLAGS", detailColumn+2, helpFlags, Row.flagsCell),
+		text("PUSHED", detailColumn+8, "statistics sent through the Athena API", Row.statsCell),
+		text("ZONE, LABELS", detailColumn+9, "", Row.zoneAndLabelsCell),
+		{textColumn{title: "REASON", isSentence: true}, func(r Row) string { return r.Why }},
 	}
 }
 
-// WriteTable writes the view as tables for a terminal of the given width; 0 means unlimited. The
-// least important columns are dropped to fit. The view may come from an agent of any version, so
-// all text is sanitized again to keep control sequences out of the terminal.
+// WriteTable writes the view as tables for a terminal of the given width; 0 means unlimited. Empty
+// columns are left out, as are host details up to a width of 100, and the least important columns
+// are dropped to fit. The view may come from an agent of any version, so all text is sanitized
+// again to keep control sequences out of the terminal.
 func (v View) WriteTable(w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
 	line := func(format string, args ...any) { writeWrapped(b, sanitize(fmt.Sprintf(format, args...)), width) }
@@ -74,10 +82,10 @@ func (v View) WriteTable(w io.Writer, width int) error {
 		line("note: %s", v.Note)
 	}
 	for _, f := range v.Findings {
-		line("finding: %s", strings.TrimSpace(f.Text+" "+parenthesize(v.findingAgeText(f))))
+		writeFinding(b, "finding", f, v.findingAgeText(f), width)
 	}
 	for _, f := range v.Outlook {
-		line("notice: %s", f.Text)
+		writeFinding(b, "notice", f, "", width)
 	}
 	certificates := v.urgentCertificates(pageOptions{})
 	for _, c := range certificates.List {
@@ -95,11 +103,16 @@ func (v View) WriteTable(w io.Writer, width int) error {
 			line("keys: %s", s)
 		}
 	}
-	fmt.Fprintln(b)
-	if len(v.Rows) == 0 {
+	var shown []placedColumn
+	table := func(g textTable) {
+		if len(g.rows) > 0 {
+			fmt.Fprintln(b)
+			shown = append(shown, g.write(b, width)...)
+		}
+	}
+	if table(v.memberTable()); len(v.Rows) == 0 {
+		fmt.Fprintln(b)
 		line("No members yet.")
-	} else {
-		writeTextTable(b, v.memberTable(), width)
 	}
 	if v.Unlisted > 0 {
 		line("%s more nodes are not listed because no chain on this agent uses them.", formatCount(uint64(v.Unlisted)))
@@ -107,179 +120,88 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	if v.Omitted > 0 {
 		line("%s more rows are not shown.", formatCount(uint64(v.Omitted)))
 	}
-	if len(v.AllFarms) > 0 {
-		fmt.Fprintln(b)
-		writeTextTable(b, v.trafficTable(), width)
-	}
-	if len(v.Farms) > 0 {
-		fmt.Fprintln(b)
-		writeTextTable(b, v.farmTable(), width)
-	}
+	table(v.trafficTable())
+	table(v.farmTable())
 	if v.MoreFarms > 0 {
 		line("%s more farms are not shown.", formatCount(uint64(v.MoreFarms)))
 	}
-	if len(v.Routes) > 0 {
-		fmt.Fprintln(b)
-		writeTextTable(b, v.routeTable(), width)
-	}
+	table(v.routeTable())
+	writeLegend(b, shown, width)
 	return b.Flush()
 }
 
-// textTable is a table before layout. Each row has one cell per column.
-type textTable struct {
-	columns []textColumn
-	rows    [][]string
+// writeFinding writes a finding and its age, if any. Unless all fits on one line, the remedy starts
+// a new one, so that a command in it is rarely wrapped.
+func writeFinding(b *bufio.Writer, label string, f Finding, age string, width int) {
+	withAge := func(text string) string {
+		return sanitize(strings.TrimSpace(label + ": " + text + " " + parenthesize(age)))
+	}
+	problem, hasRemedy := strings.CutSuffix(f.Text, "; "+f.Remedy)
+	if whole := withAge(f.Text); !hasRemedy || width <= 0 || displayWidth(whole) <= width {
+		writeWrapped(b, whole, width)
+		return
+	}
+	writeWrapped(b, withAge(problem)+";", width)
+	writeWrapped(b, continuationIndent+sanitize(f.Remedy), width)
 }
 
 func (v *View) memberTable() textTable {
-	has := map[string]bool{"KEY": v.Keys != nil}
-	for _, r := range v.Rows {
-		has["ZONE, LABELS"] = has["ZONE, LABELS"] || r.zoneAndLabelsCell() != ""
-		has["VERSION"] = has["VERSION"] || r.versionLabel() != ""
-		has["FLAGS"] = has["FLAGS"] || r.flagsCell() != ""
-		has["PUSHED"] = has["PUSHED"] || len(r.Stats) > 0
+	columns := v.memberColumns()
+	g := textTable{columns: []textColumn{{title: "HOSTNAME"}}}
+	for _, c := range columns {
+		g.columns = append(g.columns, c.textColumn)
 	}
-	g := textTable{columns: memberColumns()}
-	for _, title := range []string{"VERSION", "KEY", "FLAGS", "PUSHED", "ZONE, LABELS"} {
-		if !has[title] {
-			g.columns = slices.DeleteFunc(g.columns, func(c textColumn) bool { return c.title == title })
+	for i, name := range distinctNames(v.Rows) {
+		cells := []string{name}
+		for _, c := range columns {
+			cells = append(cells, c.cell(v.Rows[i]))
 		}
-	}
-	for _, r := range v.Rows {
-		cells := make([]string, len(g.columns))
-		for i, c := range g.columns {
-			cells[i] = sanitize(c.cell(v, r))
-			if c.title != "REASON" && c.title != "PUSHED" {
-				cells[i] = truncate(cells[i], maxCellWidth)
-			}
-		}
-		g.rows = append(g.rows, cells)
+		g.addRow(cells...)
 	}
 	return g
+}
+
+// distinctNames returns the name cell of each row. Members of a farm that share a name, such as
+// replicas, also get their address or, failing that, their ID.
+func distinctNames(rows []Row) []string {
+	type key struct{ farm, name, address string }
+	sameName, sameAddress := map[key]int{}, map[key]int{}
+	for _, r := range rows {
+		sameName[key{r.Farm, r.nameCell(), ""}]++
+		sameAddress[key{r.Farm, r.nameCell(), r.Address}]++
+	}
+	names := make([]string, len(rows))
+	for i, r := range rows {
+		switch names[i] = r.nameCell(); {
+		case sameAddress[key{r.Farm, names[i], r.Address}] > 1:
+			names[i] += " " + r.ID
+		case sameName[key{r.Farm, names[i], ""}] > 1:
+			names[i] += " " + r.Address
+		}
+	}
+	return names
 }
 
 func (v *View) routeTable() textTable {
 	g := textTable{columns: []textColumn{
 		{title: "ROUTE"},
-		{title: "FARM", dropPriority: 1},
+		{title: "FARM"},
 		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
 		{title: "REQUESTS", alignRight: true, dropPriority: 2},
-		{title: "NO MEMBER", alignRight: true, dropPriority: 3},
-		{title: "FALLBACK", dropPriority: 4},
-		{title: "K", alignRight: true, dropPriority: 5},
-		{title: "CHAIN", dropPriority: 6},
+		{title: "NO MEMBER", alignRight: true, dropPriority: 3, help: helpFallback},
+		{title: "FALLBACK", dropPriority: 4, help: helpFallback},
+		{title: "REQ/BEAT", alignRight: true, dropPriority: optionalColumn, help: helpPerBeat},
+		{title: "CHAIN", isSentence: true},
 	}}
 	for _, r := range v.Routes {
 		candidates := fmt.Sprintf("%d of %d", r.Candidates, r.Members)
 		if r.Farm == "" { // the agent itself responds
 			r.Farm, candidates = missingValue, missingValue
 		}
-		g.rows = append(g.rows, []string{
-			truncate(sanitize(r.Name), maxCellWidth), truncate(sanitize(r.farmLabel()), maxCellWidth), candidates,
-			formatCount(r.Requests), formatCount(r.Empty), sanitize(orMissing(r.WhenEmpty)), r.requestsPerBeatText(), sanitize(strings.Join(r.Chain, ", ")),
-		})
+		g.addRow(r.Name, r.farmLabel(), candidates, formatCount(r.Requests), formatCount(r.Empty),
+			orMissing(r.WhenEmpty), r.requestsPerBeatText(), strings.Join(r.Chain, ", "))
 	}
 	return g
-}
-
-// writeTextTable writes g without the columns that do not fit. It prefers to truncate the last one.
-func writeTextTable(b *bufio.Writer, g textTable, width int) {
-	widths := make([]int, len(g.columns))
-	for i, c := range g.columns {
-		widths[i] = utf8.RuneCountInString(c.title)
-		for _, r := range g.rows {
-			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
-		}
-	}
-	shown := fitColumns(g.columns, widths, width)
-	titles := make([]string, len(g.columns))
-	for i, c := range g.columns {
-		titles[i] = c.title
-	}
-	for _, cells := range append([][]string{titles}, g.rows...) {
-		var l strings.Builder
-		for i, cell := range cells {
-			if !shown[i] {
-				continue
-			}
-			if l.Len() > 0 {
-				l.WriteString("  ")
-			}
-			pad := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
-			if g.columns[i].alignRight {
-				l.WriteString(pad + cell)
-			} else {
-				l.WriteString(cell + pad)
-			}
-		}
-		fmt.Fprintln(b, truncate(strings.TrimRight(l.String(), " "), width))
-	}
-}
-
-// fitColumns reports which columns fit in width.
-func fitColumns(columns []textColumn, widths []int, width int) []bool {
-	shown := make([]bool, len(columns))
-	need := -2
-	for i := range shown {
-		shown[i] = true
-		need += 2 + widths[i]
-	}
-	last := len(columns) - 1 // the last column can be truncated to minLastWidth
-	const minLastWidth = 12
-	need -= max(0, widths[last]-minLastWidth)
-	for width > 0 && need > width {
-		worst := -1
-		for i, c := range columns {
-			if shown[i] && c.dropPriority > 0 && (worst < 0 || c.dropPriority > columns[worst].dropPriority) {
-				worst = i
-			}
-		}
-		if worst < 0 {
-			break // the lines will be truncated
-		}
-		shown[worst] = false
-		need -= 2 + widths[worst]
-		if worst == last {
-			need += max(0, widths[last]-minLastWidth)
-		}
-	}
-	return shown
-}
-
-// writeWrapped writes text wrapped at width, indenting continuation lines. 0 disables wrapping.
-func writeWrapped(b *bufio.Writer, text string, width int) {
-	const indent = "    "
-	writeLine := func(line string) {
-		if !strings.Contains(line, "://") {
-			line = truncate(line, width)
-		}
-		fmt.Fprintln(b, line)
-	}
-	l, n := "", 0 // the current line and its length in characters
-	for word := range strings.SplitSeq(text, " ") {
-		if !strings.Contains(word, "://") { // a link is useless unless it is whole
-			word = truncate(word, max(0, width-len(indent)))
-		}
-		w := utf8.RuneCountInString(word)
-		if width > 0 && n > len(indent) && n+1+w > width {
-			writeLine(l)
-			l, n = indent+word, len(indent)+w
-			continue
-		}
-		if n > 0 {
-			l, n = l+" ", n+1
-		}
-		l, n = l+word, n+w
-	}
-	writeLine(l)
-}
-
-// truncate shortens s to width characters, ending in an ellipsis. 0 means unlimited.
-func truncate(s string, width int) string {
-	if width <= 0 || utf8.RuneCountInString(s) <= width {
-		return s
-	}
-	return string([]rune(s)[:width-1]) + "…"
 }
 
 func parenthesize(s string) string {
@@ -300,13 +222,13 @@ func orMissing(s string) string {
 func (r Row) nameCell() string {
 	switch {
 	case r.Self:
-		return truncate(r.Name, maxCellWidth-7) + " (self)"
+		return r.Name + " (self)"
 	case r.Physical:
-		return truncate(r.Name, maxCellWidth-11) + " (physical)"
+		return r.Name + " (physical)"
 	case r.Untrusted:
-		return truncate(r.Name, maxCellWidth-12) + " (untrusted)"
+		return r.Name + " (untrusted)"
 	case r.Direct:
-		return truncate(r.Name, maxCellWidth-9) + " (direct)"
+		return r.Name + " (direct)"
 	}
 	return r.Name
 }
@@ -346,21 +268,28 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	if !v.ErrorFree.IsZero() {
 		errors = "no errors " + formatSince(v.ErrorFree, v.Now)
 	}
-	writeWrapped(b, fmt.Sprintf("%s requests/s at %s, %s", formatRate(v.Rate), pluralize(v.Fronts, "load balancer"), errors), width)
+	requests := formatRate(v.Rate) + " requests/s at " + pluralize(v.Fronts, "load balancer")
+	if v.Fronts == 0 { // it counts only load balancers that have traffic
+		requests = "No recent requests"
+		if len(v.Uncounted) > 0 {
+			requests += " counted"
+		}
+	}
+	writeWrapped(b, requests+", "+errors, width)
 	fmt.Fprintln(b)
 }
 
 // trafficTable shows the client traffic of each farm.
 func (v *View) trafficTable() textTable {
 	g := textTable{columns: []textColumn{
-		{title: "TRAFFIC TO"},
+		{title: "TRAFFIC TO", help: "client requests to a farm in the last 10 s, at all load balancers"},
 		{title: "REQUESTS/S", alignRight: true, dropPriority: 2},
 		{title: "ERRORS/S", alignRight: true},
 		{title: "P50", alignRight: true, dropPriority: 5},
 		{title: "P99", alignRight: true, dropPriority: 3},
 		{title: "AVAILABLE", alignRight: true, dropPriority: 1},
 		{title: "BUSY", alignRight: true, dropPriority: 6},
-		{title: "SPARE", alignRight: true, dropPriority: 4},
+		{title: "SPARE", alignRight: true, dropPriority: 4, help: helpSpare},
 	}}
 	for _, f := range v.AllFarms {
 		busy, spare := missingValue, missingValue
@@ -370,9 +299,8 @@ func (v *View) trafficTable() textTable {
 		if f.Spare != nil {
 			spare = strconv.Itoa(*f.Spare)
 		}
-		g.rows = append(g.rows, []string{
-			truncate(sanitize(f.Name), maxCellWidth), formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99), fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare,
-		})
+		g.addRow(f.Name, formatRate(f.Rate), formatRate(f.Errors), formatLatency(f.P50), formatLatency(f.P99),
+			fmt.Sprintf("%d of %d", f.CanServe, f.Members), busy, spare)
 	}
 	return g
 }
@@ -385,12 +313,12 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	v.writeVerdict(b, width)
 	writeWrapped(b, sanitize(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
 	for _, f := range v.Findings {
-		fmt.Fprintln(b, truncate("finding: "+sanitize(f.Text), width))
+		writeFinding(b, "finding", f, "", width)
 	}
 	for _, g := range []textTable{v.trafficTable(), v.timelineTable(width)} {
 		if len(g.rows) > 0 {
 			fmt.Fprintln(b)
-			writeTextTable(b, g, width)
+			g.write(b, width)
 		}
 	}
 	_ = b.Flush() // writing to memory cannot fail
@@ -406,30 +334,33 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 func (v *View) timelineTable(width int) textTable {
 	seconds := timelineSeconds
 	if width > 0 {
-		seconds = min(max(width-76, 10), timelineSeconds)
+		seconds = min(max(width-80, 10), timelineSeconds)
 	}
-	g := textTable{columns: []textColumn{
+	g := textTable{clipSentences: true, columns: []textColumn{
 		{title: "MEMBER"},
-		{title: "FARM", dropPriority: 2},
+		{title: "FARM"},
 		{title: "STATE"},
 		{title: fmt.Sprintf("LAST %d S", seconds), alignRight: true, dropPriority: 1},
 		{title: "BUSY", alignRight: true, dropPriority: 6},
 		{title: "REQ/S", alignRight: true, dropPriority: 4},
 		{title: "ERR/S", alignRight: true, dropPriority: 5},
-		{title: "REASON", dropPriority: 3},
+		{title: "P99", alignRight: true, dropPriority: 3},
+		{title: "REASON", isSentence: true},
 	}}
 	rows := slices.SortedStableFunc(slices.Values(v.Rows), func(a, b Row) int {
 		return cmp.Or(b.Condition.ignoringFull().severity()-a.Condition.ignoringFull().severity(), cmp.Compare(a.Farm, b.Farm), compareNatural(a.Name, b.Name))
 	})
 	tenths := []rune("▁▂▂▃▄▅▅▆▇█")
-	for _, r := range rows {
+	for i, name := range distinctNames(rows) {
+		r := rows[i]
 		strip := strings.Map(func(c rune) rune {
 			if '0' <= c && c <= '9' {
 				return tenths[c-'0']
 			}
 			return c
 		}, r.Beats[max(0, len(r.Beats)-seconds):])
-		g.rows = append(g.rows, sanitizeAll([]string{r.nameCell(), orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(), formatRate(r.Rate), formatRate(r.Errors), r.Why}))
+		g.addRow(name, orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(),
+			formatRate(r.Rate), formatRate(r.Errors), formatLatency(r.P99), r.Why)
 	}
 	return g
 }

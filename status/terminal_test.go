@@ -38,8 +38,8 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 				t.Fatalf("width %d: character %q at %d", width, r, i)
 			}
 		}
-		if n := strings.Count(b.String(), "\n"); width == 0 && n != 30 {
-			t.Errorf("%d lines, want 30: a name broke one", n)
+		if n := strings.Count(b.String(), "\n"); width == 0 && n != 45 {
+			t.Errorf("%d lines, want 45: a name broke one", n)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestTheTableFitsTheTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(b.String()) {
-			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > width {
+			if n := displayWidth(strings.TrimSuffix(line, "\n")); n > max(width, 2) {
 				t.Fatalf("%d characters in a terminal of %d: %q", n, width, line)
 			}
 		}
@@ -67,7 +67,7 @@ func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
 		if err := v.WriteTable(&b, width); err != nil {
 			t.Fatal(err)
 		}
-		for _, word := range []string{"HOSTNAME", "STATE", "CANDIDATE", "AGE", "www3", "stale", "2 d 23 h"} {
+		for _, word := range []string{"HOSTNAME", "STATE", "IN FLIGHT", "www3", "stale", "2 d 23 h"} {
 			if !strings.Contains(b.String(), word) {
 				t.Errorf("width %d: no %q in\n%s", width, word, b.String())
 			}

@@ -197,7 +197,7 @@ func requestsPerBeat(f *node.Farm, now time.Time) (k float64, ok bool) {
 
 func herdingWarning(r RouteView) string {
 	return fmt.Sprintf("route %s: the chain sorts by load metrics that all nodes share, and each "+
-		"member gets about %s requests between beats (K, which should stay below %d), so requests "+
+		"member gets about %s requests between beats (this should stay below %d), so requests "+
 		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), formatDecimal(*r.K), herdingThreshold)
 }
 

@@ -84,19 +84,11 @@ func (v *View) farmTable() textTable {
 		{title: "CANDIDATES", alignRight: true, dropPriority: 1},
 		{title: "FORWARD IF OFF", dropPriority: 3},
 		{title: "FORWARD IF DOWN", dropPriority: 2},
-		{title: "REASON", dropPriority: 4},
+		{title: "REASON", isSentence: true},
 	}}
 	for _, f := range v.Farms {
-		cells := []string{
-			f.Name, string(f.State), strconv.Itoa(f.Candidates) + " of " + strconv.Itoa(f.Members), f.forwardOffText(), f.forwardDownText(), f.Why,
-		}
-		for i := range cells {
-			cells[i] = sanitize(cells[i])
-			if g.columns[i].title != "REASON" {
-				cells[i] = truncate(cells[i], maxCellWidth)
-			}
-		}
-		g.rows = append(g.rows, cells)
+		g.addRow(f.Name, string(f.State), strconv.Itoa(f.Candidates)+" of "+strconv.Itoa(f.Members),
+			f.forwardOffText(), f.forwardDownText(), f.Why)
 	}
 	return g
 }

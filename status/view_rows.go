@@ -53,6 +53,13 @@ type Row struct {
 	Refused     uint64  `json:"refused"`
 	Latency     float64 `json:"latency_seconds"` // recent mean time to headers; 0 if no response
 
+	// The time to the response headers in the last minute, as this agent measured it: for requests
+	// that it sent to the member and, in its own row, for those from other agents. Streams and
+	// large uploads are not timed.
+	Timed uint64  `json:"timed_requests,omitempty"`
+	P50   float64 `json:"p50_seconds,omitempty"` // 0 if Timed is below 10
+	P99   float64 `json:"p99_seconds,omitempty"` // 0 if Timed is below 100
+
 	// The member's load: from all fronts if its agent reports it, otherwise from this one.
 	Active  int  `json:"active"`            // requests being processed
 	Streams int  `json:"streams"`           // waiting requests and upgraded connections

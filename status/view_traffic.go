@@ -96,6 +96,7 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	}
 	r.Condition, r.Since, r.Rate, r.Errors, r.Busy = m.condition, toWallClock(m.conditionSince, cs.now), m.requestRate, m.errorRate, m.utilization
 	if m.history != nil {
+		m.history.latency.fillRow(&r, m.member.Live)
 		r.Beats = string(m.history.timeline)
 		for _, f := range m.history.failures {
 			r.Failures = append(r.Failures, Failure{toWallClock(f.At, cs.now), f.Text})

@@ -95,7 +95,7 @@ farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
 'byLoad']`,
 			[]string{trust, `9: route.chain: "byLoad" sorts by a metric that all nodes share: ` +
-				"above about five requests per member per gossip.interval (K in 'backhand " +
+				"above about five requests per member per gossip.interval (REQ/BEAT in 'backhand " +
 				`status'), they choose the same few members; add "byTraffic" after it or, ` +
 				`to keep choosing by load average, "addPrediction" and "orElse"`},
 		},

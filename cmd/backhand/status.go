@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,29 +16,43 @@ import (
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show request health and the cluster as the running agent sees it",
-		Description: "The output begins with the summary from the status page. With --watch, " +
+		Description: "The output begins with the summary from the status page. It fits 100 columns " +
+			"by default. With --watch, " +
 			"each member has a timeline with one character per second: a bar for its load, - if " +
 			"no beat arrived, ! if it was lost for another reason, and ~ if it was taken out of service.",
 		Flags: agentClientFlags(
 			jsonFlag(),
+			&cli.BoolFlag{Name: "wide", Usage: "show all columns, and do not wrap lines"},
 			&cli.BoolFlag{
 				Name: "watch", Aliases: []string{"w"},
 				Usage: "refresh every second until Ctrl-C",
 			},
 		),
 		Action: noArgs(func(c *cli.Context) error {
-			w, watch := c.App.Writer, c.Bool("watch")
+			w, watch, wide := c.App.Writer, c.Bool("watch"), c.Bool("wide")
 			switch {
 			case c.Bool("json"):
 				return statusViewer{show: func(v status.View) error { return printJSON(w, v) }}.run(c, watch)
 			case !watch:
-				return statusViewer{show: func(v status.View) error { return v.WriteTable(w, terminalWidth(w)) }}.run(c, false)
+				return statusViewer{show: func(v status.View) error { return v.WriteTable(w, statusWidth(terminalWidth(w), wide)) }}.run(c, false)
 			case supportsEscapeCodes(w):
 				return newScreenViewer(w).run(c, true)
 			}
-			return statusViewer{show: func(v status.View) error { return v.WriteWatch(w, terminalWidth(w), 0) }}.run(c, true)
+			return statusViewer{show: func(v status.View) error { return v.WriteWatch(w, statusWidth(terminalWidth(w), wide), 0) }}.run(c, true)
 		}),
 	}
+}
+
+// maxStatusWidth is the width of the status output, unless the terminal is narrower.
+const maxStatusWidth = 100
+
+// statusWidth returns the width of the output for a terminal with the given columns, which are 0
+// for a pipe. A result of 0 means unlimited.
+func statusWidth(columns int, wide bool) int {
+	if wide {
+		return 0
+	}
+	return min(cmp.Or(columns, maxStatusWidth), maxStatusWidth)
 }
 
 // statusViewer fetches an agent's status view and displays it, once or repeatedly.
