@@ -241,6 +241,13 @@ func (cs *healthChecker) reportResult(m *monitoredMember, addr string, c *health
 	}
 	now := time.Now()
 	m.replicas.Report(addr, c.failReason, now)
+	if f := cs.snapshot().Farm(m.key.farm); f != nil && c.failReason == "" {
+		for _, o := range f.Members {
+			if o.Node == nil && o.Name == m.key.name && o.Replica().Addr == addr {
+				o.Live.SetContact(node.ContactSucceeded)
+			}
+		}
+	}
 	switch {
 	case addr != "":
 		cs.requestSnapshot()

@@ -51,13 +51,12 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 				continue // with rotating DNS answers, this changes at every lookup
 			}
 			reason := unavailableReason(f, m, now)
-			before, seen := c.members[m.Key]
-			next := availability{reason: reason, since: before.since, lastSeen: now}
-			name := f.Name + "/" + node.Printable(m.Name)
-			next.name = name
-			if reason == "" && m.Live.Unreachable(now) {
-				reason, next.reason = "unreachable", "unreachable"
+			if reason == "" && (m.Contact() == node.ContactFailed || m.Live.Unreachable(now)) {
+				reason = "unreachable"
 			}
+			before, seen := c.members[m.Key]
+			name := f.Name + "/" + node.Printable(m.Name)
+			next := availability{reason: reason, since: before.since, lastSeen: now, name: name}
 			switch {
 			case !seen:
 				next.since, next.isNew = now, reason != ""

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -11,6 +12,23 @@ import (
 
 	"backhand/gossip/node"
 )
+
+func TestUnreachableMemberIsLogged(t *testing.T) {
+	var out strings.Builder
+	var c availabilityLog
+	log, live := slog.New(slog.NewTextHandler(&out, nil)), node.NewLiveSet()
+	physicals := []node.Physical{{Farm: "web", Name: "a", URL: &url.URL{Scheme: "http", Host: "a"}}}
+	for i, contact := range []node.Contact{node.ContactUnverified, node.ContactFailed, node.ContactSucceeded} {
+		s := node.NewSnapshot(node.Parts{Taken: time.Unix(int64(1e9+i), 0), Live: live, Physicals: physicals})
+		s.Farm("web").Members[0].Live.SetContact(contact)
+		c.logChanges(log, s)
+	}
+	for _, want := range []string{`out="web/a: unreachable"`, `back="web/a after 1s: unreachable"`} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the log lacks %s:\n%s", want, &out)
+		}
+	}
+}
 
 func TestAvailabilityChangesAreLogged(t *testing.T) {
 	var out strings.Builder

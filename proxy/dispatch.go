@@ -17,7 +17,7 @@ type upstream struct {
 	dispatch filter.Dispatch
 
 	// The attempts of earlier calls of Send that do not count toward Site.Tries.
-	failedDials, refusals int
+	attempts, refusals int
 
 	next     decision        // the result of Choose
 	first    *storedResponse // nil until Repeat
@@ -33,7 +33,7 @@ func forwardWithDispatchers(x *exchange) {
 	u.x, d.Upstream, d.Shared = x, u, &x.h.dispatchers
 	err := u.run()
 	o, first := &x.outcome, u.first
-	o.Attempts, o.Refusals = o.Attempts+u.failedDials, o.Refusals+u.refusals
+	o.Attempts, o.Refusals = o.Attempts+u.attempts, o.Refusals+u.refusals
 	o.Held, o.Hold, o.Retry404 = d.Held, d.Hold, d.Retry404
 	x.h.recordDispatch(d)
 	*u = upstream{}
@@ -104,7 +104,8 @@ func (u *upstream) Send() error {
 // count toward Site.Tries.
 func (u *upstream) forgetAttempts() {
 	x, o := u.x, &u.x.outcome
-	u.failedDials, o.Attempts = u.failedDials+x.unreached.failedDials, o.Attempts-x.unreached.failedDials
+	used := countUsedTries(x)
+	u.attempts, o.Attempts = u.attempts+o.Attempts-used, used
 	u.refusals, o.Refusals = u.refusals+o.Refusals, 0
 	o.Member, o.Self, o.Empty, o.Forward = nil, false, "", ""
 	x.tried, x.triedOrigins, x.busyMembers, x.unreached = nil, nil, nil, unreachedMembers{}

@@ -21,8 +21,7 @@ type waitState struct {
 // is the error of the last attempt, which the retry rules allow to be retried, or nil.
 func unavailableOr(x *exchange, last error) error {
 	w := &x.waiting
-	if !w.canWait || last != nil && !suggestsRestart(last) ||
-		x.outcome.Attempts-x.unreached.failedDials >= x.site.Tries {
+	if !w.canWait || last != nil && !suggestsRestart(last) || countUsedTries(x) >= x.site.Tries {
 		return last
 	}
 	// The request itself may have crashed the server, so it waits for only one restart.

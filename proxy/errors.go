@@ -36,6 +36,11 @@ func (x *exchange) writeLocalResponse(err error) {
 	for name, value := range x.localResponseHeaders() {
 		headers.Add(res, name, value)
 	}
+	if x.hop != nil {
+		if e := newMemberError(err); e != nil {
+			headers.Add(res, memberReasonHeader, e.headerValue())
+		}
+	}
 	body, page := []byte(text), x.rules.FindPage(status, true)
 	if x.rules != nil {
 		res.Fields = append(res.Fields, x.rules.AnswerHeaders...)
@@ -54,6 +59,11 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 	x.status = status
 	x.writeWholeResponse(filter.FromAgent, page, body)
+	if x.reason == failure.MembersRefused {
+		if e, ok := errors.AsType[*memberError](err); ok {
+			x.reason = e.reason // only for the Outcome; the response remains that of a refusal
+		}
+	}
 }
 
 // writeWholeResponse sends x.res with a body from memory, which is the page's unless that is nil.

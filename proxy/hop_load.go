@@ -82,7 +82,7 @@ func (at *attempt) setLoadLimit(d *decision) {
 	if !at.toAgent || d.loadLimit <= 0 || !d.hasAlternatives || x.ignoreLoadLimits || !x.body.inMemory() {
 		return
 	}
-	if x.outcome.Refusals >= min(d.maxRefusals, x.site.Tries-1) {
+	if countReturned(x) >= min(d.maxRefusals, x.site.Tries-1) {
 		return
 	}
 	at.loadLimit = d.loadLimit
@@ -198,10 +198,16 @@ const (
 	maxDiscardedResponse = 4 << 10
 )
 
-// handleRefusal records a refusal, which counts as neither an attempt nor a failure. An ambiguous
-// response from the agent's origin is treated as if the local origin had sent it.
+// handleRefusal records a request that an agent has returned, which is not a failure for balancing.
+// It is reported as an attempt if the agent's origin had received it, and otherwise as a refusal.
+// An ambiguous response from that origin is treated as if the local origin had sent it.
 func (at *attempt) handleRefusal(r failure.Reason) error {
 	x := at.x
+	if r == failure.MembersDistrustUs {
+		at.live.SetContact(node.ContactFailed)
+	} else {
+		at.live.SetContact(node.ContactSucceeded)
+	}
 	if r == failure.InvalidResponse {
 		_, label, _ := strings.Cut(string(x.res.Value(h1.BackhandRefused)), " ")
 		at.discardBody()
@@ -210,7 +216,12 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 		return err
 	}
 	err := failure.Newf(r, "%s rejected the request: %s", at.dest.Addr, x.res.Value(h1.BackhandRefused))
-	if label, ok := x.res.Lookup(hop.HeaderCause); ok {
+	reported := at.reportedError()
+	label, hasCause := x.res.Lookup(hop.HeaderCause)
+	if reported != nil {
+		err.Cause = fmt.Errorf("%w: %w", err.Cause, reported)
+	}
+	if hasCause {
 		x.unreached.originErr = hop.ParseCause(string(label), err)
 	}
 	load, hasLoad := at.reportedLoad()
@@ -221,7 +232,12 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 	}
 	at.discardBody()
 	x.updateNow()
-	at.recordRefusal()
+	if hasCause || reported.reachedOrigin() {
+		x.unreached.failedAtOrigin++
+		at.end(node.GaveUp)
+	} else {
+		at.recordRefusal()
+	}
 	if hasLoad { // the load excludes this request
 		at.live.Heard(load, x.now)
 	}

@@ -21,7 +21,8 @@ import (
 )
 
 // Route maps requests to a farm and a chain, a redirect, or a fixed response. A route with only
-// Rules adds them to the route that its requests would otherwise match.
+// Rules adds them to the route that its requests would otherwise match, and one with only a Name
+// reports them under that name.
 type Route struct {
 	Name   string   // used in metrics, logs and pages; "": see Label
 	Listen []uint16 // ports of the Site's Listeners; none: all
@@ -97,6 +98,7 @@ type route struct {
 	isTerminal   bool                   // it has a farm, a redirect or a fixed response
 	isDenyRule   bool                   // rejects by Files or When; precedes longer paths
 	hasRules     bool                   // it does more than name a farm
+	isLabel      bool                   // it only gives its name to the requests that it matches
 	when         *when.Condition        // nil: always
 	ownCondition string                 // When without the regular expressions
 	template     *rewrite.Target        // To or Redirect if it uses them; else nil
@@ -215,7 +217,9 @@ func (r *route) compileRules() []error {
 	}
 	r.isTerminal = respondsItself || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
-	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero() || !r.isTerminal && r.Name != ""
+	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero()
+	r.isLabel = !r.hasRules && !r.isTerminal && r.Name != ""
+	r.hasRules = r.hasRules || r.isLabel
 	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
 }
 

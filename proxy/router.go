@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
@@ -161,6 +162,30 @@ func (ls matchedRoutes) terminal() *route {
 	return nil
 }
 
+// servingLabel returns the label under which a request is logged and counted: the terminal route's,
+// unless another route only names the request or has the chain that chooses its member.
+func (ls matchedRoutes) servingLabel() string {
+	r, terminal := ls.first(func(r *route) bool { return r.isLabel }), ls.terminal()
+	if r == nil && terminal != nil && terminal.Farm != "" {
+		r = ls.narrowest(hasOwnChain)
+	}
+	if r = cmp.Or(r, terminal); r == nil {
+		return ""
+	}
+	return r.label
+}
+
+// rejectingLabel returns the label of the route that has the rule, if that route only adds rules.
+// A request that the rule answers is reported under that label, so that operators find the rule.
+func (ls matchedRoutes) rejectingLabel(rule *filter.Rule) string {
+	for _, r := range ls {
+		if !r.isTerminal && slices.Contains(r.rules, rule) {
+			return r.label
+		}
+	}
+	return ""
+}
+
 // first returns the first route that satisfies has, or nil.
 func (ls matchedRoutes) first(has func(*route) bool) *route {
 	if i := slices.IndexFunc(ls, has); i >= 0 {
@@ -295,7 +320,10 @@ func (x *exchange) findRoute() error {
 	hasRules := x.site.rules != nil || x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
 	if len(x.routes) > 0 {
 		first := x.routes[0] // if it has no rules, it is the only one
-		x.outcome.Route, hasRules = first.label, hasRules || first.hasRules || first.To != ""
+		hasRules = hasRules || first.hasRules || first.To != ""
+		if x.outcome.Route = first.label; !first.isTerminal {
+			x.outcome.Route = x.routes.servingLabel()
+		}
 	}
 	switch rt := x.routes.terminal(); {
 	case rt != nil && rt.Farm != "":
@@ -315,6 +343,10 @@ func (x *exchange) findRoute() error {
 	}
 	if hasRules {
 		if err := x.applyRules(); err != nil {
+			if rejection, ok := err.(*filter.Rejection); ok {
+				x.outcome.Route = cmp.Or(found.rejectingLabel(rejection.Rule), x.outcome.Route)
+				return rejection.Err
+			}
 			return err
 		}
 	}

@@ -48,8 +48,12 @@ func (c *clientCounters) observe(o *Observation) {
 	if o.Status < 500 && o.Reason != reasonAborted {
 		return
 	}
-	if last := c.lastError.Load(); last == nil || *last != (errorSource{o.Member, o.Reason, o.Status}) {
-		c.lastError.Store(&errorSource{strings.Clone(o.Member), strings.Clone(o.Reason), o.Status})
+	reason := o.Reason
+	if reason == "empty" && o.Hold == "expired" {
+		reason = "hold"
+	}
+	if last := c.lastError.Load(); last == nil || *last != (errorSource{o.Member, reason, o.Status}) {
+		c.lastError.Store(&errorSource{strings.Clone(o.Member), strings.Clone(reason), o.Status})
 	}
 	c.errors.Add(1)
 }
@@ -160,6 +164,10 @@ func describeErrorReason(reason string) string {
 		return "has no free connection"
 	case "empty":
 		return "a chain selects no member"
+	case "hold":
+		return "no member became available while requests were held"
+	case "service":
+		return "the authentication service (forward_auth) is unavailable"
 	case "resources":
 		return "a load balancer is out of file descriptors, ports or memory"
 	}

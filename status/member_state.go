@@ -20,7 +20,7 @@ const (
 	Left        State = "left"        // has shut down gracefully
 	Off         State = "off"         // a physical or farm that was manually taken out of service
 	Down        State = "down"        // the origin is down, or a physical or farm was marked down
-	Unreachable State = "unreachable" // a recent connection attempt failed
+	Unreachable State = "unreachable" // a connection failed, and none has succeeded since
 	Out         State = "out"         // a physical whose pushed statistics are overdue
 	Stale       State = "stale"       // has missed more than staleAfterBeats beats
 	Unknown     State = "unknown"     // announces a state that this version does not know
@@ -59,7 +59,7 @@ const (
 
 func detectFaults(m *node.Member, now time.Time) memberFaults {
 	var f memberFaults
-	if m.Live.Unreachable(now) {
+	if m.Live.Unreachable(now) || m.Contact() == node.ContactFailed {
 		f |= faultUnreachable
 	}
 	if m.Node == nil {

@@ -130,7 +130,18 @@ func physicalStatus(p *node.Physical, members []*node.Member, expect time.Durati
 		out.Chosen += m.Live.Chosen()
 		out.Under += m.Live.Outstanding()
 	}
+	markIfUnreachable(&out.Standing, members...)
 	return out
+}
+
+// markIfUnreachable reports a member as down if this agent's last contact with each of its usable
+// replicas failed. The member stays eligible, because only requests can show some recoveries.
+func markIfUnreachable(s *node.Standing, replicas ...*node.Member) {
+	hasFailed := func(m *node.Member) bool { return m.Contact() == node.ContactFailed }
+	isUp := func(m *node.Member) bool { return m.Unfit() == "" && !hasFailed(m) }
+	if s.Fit() && slices.ContainsFunc(replicas, hasFailed) && !slices.ContainsFunc(replicas, isUp) {
+		s.Down, s.Why, s.Since = true, "last connection attempt failed", time.Time{}
+	}
 }
 
 // combineStandings returns the standing of p, which is down if all its replicas are. The store has
@@ -178,6 +189,7 @@ func nodeStatus(m *node.Member, farmFit bool, now time.Time) athena.Phys {
 	}
 	out.Fit = farmFit && m.Unfit() == "" && !silent
 	out.Why = ineligibleReason(cmp.Or(m.Unfit(), out.Standing.Reason()), farmFit)
+	markIfUnreachable(&out.Standing, m)
 	return out
 }
 

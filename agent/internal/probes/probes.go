@@ -39,6 +39,7 @@ type Prober struct {
 	Members  func() []*node.Member // see [Nodes]
 	Probe    func(context.Context, *node.Member) error
 	Interval func() time.Duration // this node's beat interval
+	Verifier *Verifier            // runs with the Prober; may be nil
 
 	mu     sync.Mutex
 	failed map[node.ID]status.Finding
@@ -70,6 +71,11 @@ func isSafeToProbe(m *node.Member) bool {
 
 // Run implements [component.Component].
 func (p *Prober) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if p.Verifier != nil {
+		wg.Go(func() { p.Verifier.Run(ctx) })
+	}
 	for round, turn := 0, 0; component.Sleep(ctx, probeInterval); round++ {
 		members := p.Members()
 		suspects := p.suspects(members)
@@ -123,6 +129,7 @@ func (p *Prober) checkNode(ctx context.Context, m *node.Member) (recovered bool)
 	defer p.mu.Unlock()
 	delete(p.failed, id)
 	if present && ctx.Err() == nil { // a dead node is reported elsewhere
+		m.Live.SetContact(node.ContactFailed)
 		problem, remedy := Explain(m, err)
 		p.failed[id] = component.NewFinding(FindingKind, problem, remedy, since)
 	}

@@ -6,12 +6,27 @@ import (
 	"backhand/proxy/internal/errorpage"
 )
 
-// Admit runs the admitters in r.Rules[from:] until one returns an error.
+// Rejection is the error of an Admitter, with its rule.
+type Rejection struct {
+	Rule *Rule
+	Err  error
+}
+
+// Error implements error.
+func (r *Rejection) Error() string { return r.Err.Error() }
+
+// Unwrap returns the Admitter's error.
+func (r *Rejection) Unwrap() error { return r.Err }
+
+// Admit runs the admitters in r.Rules[from:] until one fails. The error is a *Rejection.
 func (r *Request) Admit(from int) error {
 	for _, rule := range r.Rules[from:] {
 		if f, ok := rule.Filter.(Admitter); ok {
 			if err := f.Admit(r); err != nil {
-				return err
+				if _, isNested := err.(*Rejection); isNested { // the rule has run the later ones
+					return err
+				}
+				return &Rejection{rule, err}
 			}
 		}
 	}

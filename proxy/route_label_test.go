@@ -1,0 +1,45 @@
+package proxy
+
+import (
+	"net/netip"
+	"testing"
+)
+
+func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
+	client := []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
+	others := []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")}
+	for _, tc := range []struct {
+		name   string
+		added  []Route
+		want   string
+		status int
+	}{
+		{"host rule", []Route{{Host: []string{"example.com"}, Rules: Rules{Deny: others}}}, "shop", 200},
+		{"path rule", []Route{{Name: "rule", Path: "/a", Rules: Rules{MaxBody: 9}}}, "shop", 200},
+		{"condition", []Route{{When: `method == "GET"`, Rules: Rules{Deny: others}}}, "shop", 200},
+		{"only a name", []Route{{Name: "area", Path: "/a"}}, "area", 200},
+		{"own chain", []Route{{Name: "own", Path: "/a", Rules: Rules{Inherit: InheritAccess}}}, "own", 200},
+		{"HTTPS", []Route{{Name: "secure", Path: "/a", Redirect: RedirectHTTPS}}, "secure", 308},
+		{"rejection", []Route{
+			{Name: "passes", Path: "/a/b", Rules: Rules{Deny: others}},
+			{Name: "rejects", Path: "/a", Rules: Rules{Deny: client}},
+		}, "rejects", 403},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			if tc.name == "own chain" {
+				tc.added[0].Chain = l.chain("shuffle")
+			}
+			l.addPhysical("web", "m", "http://"+agentAt(0))
+			l.serve(agentAt(0), named("m"))
+			routes := append(tc.added, Route{Name: "shop", Farm: "web", Chain: l.chain()})
+			h := l.agent("front", frontAddr, &Site{Routes: l.routes(routes...)})
+			if res, o := l.get("/a/b"), l.outcome(); o.Route != tc.want || res.StatusCode != tc.status {
+				t.Errorf("%s: %d under %q, want %d under %q", tc.name, res.StatusCode, o.Route, tc.status, tc.want)
+			}
+			e := h.Explain(Question{Host: "example.com", Target: "/a/b", Client: client[0].Addr()})
+			if e.Route != tc.want || (e.FarmOf == "") != (tc.want == "shop") {
+				t.Errorf("%s: Explain has the route %q, then %q", tc.name, e.Route, e.FarmOf)
+			}
+		})
+	}
+}
