@@ -29,11 +29,15 @@ require (
 	github.com/urfave/cli/v2 v2.27.7 // the command line
 	github.com/vishvananda/netlink v1.3.1 // shared addresses: adding and removing them
 	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // string similarity, to suggest a mistyped command, flag, setting, node or farm
+	go.opentelemetry.io/otel v1.48.0 // tracing: attributes and status codes of spans
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0 // tracing: OTLP/HTTP export, with the OTEL_EXPORTER_OTLP variables
+	go.opentelemetry.io/otel/sdk v1.48.0 // tracing: builds the spans of sampled requests; only agent/internal/tracing imports it
+	go.opentelemetry.io/otel/trace v1.48.0 // tracing: span contexts and tracestate
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // binary search in the networks of allow and deny
-	golang.org/x/crypto v0.58.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
-	golang.org/x/net v0.62.0 // ipv4: groups, interfaces and TTL of multicast
-	golang.org/x/sys v0.49.0 // socket options, namespaces in tests, the width of a terminal
-	golang.org/x/text v0.43.0 // the width of East Asian characters in terminal tables
+	golang.org/x/crypto v0.59.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
+	golang.org/x/net v0.63.0 // ipv4: groups, interfaces and TTL of multicast
+	golang.org/x/sys v0.50.0 // socket options, namespaces in tests, the width of a terminal
+	golang.org/x/text v0.44.0 // the width of East Asian characters in terminal tables
 	google.golang.org/grpc v1.85.0 // tests: calls of gRPC through the proxy
 	pgregory.net/rapid v1.3.0 // tests: laws that hold for any input
 )
@@ -41,15 +45,20 @@ require (
 require (
 	github.com/GehirnInc/crypt v0.0.0-20230320061759-8cc1b52080c5 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
+	github.com/cenkalti/backoff/v7 v7.0.3 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/chromedp/sysutil v1.1.0 // indirect
 	github.com/cpuguy83/go-md2man/v2 v2.0.7 // indirect
 	github.com/go-jose/go-jose/v4 v4.1.8 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260214004413-d219187c3433 // indirect
+	github.com/go-logr/logr v1.4.4 // indirect
+	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/gobwas/httphead v0.1.0 // indirect
 	github.com/gobwas/pool v0.2.1 // indirect
 	github.com/gobwas/ws v1.4.0 // indirect
 	github.com/google/btree v1.1.3 // indirect
+	github.com/google/uuid v1.6.0 // indirect
+	github.com/grpc-ecosystem/grpc-gateway/v2 v2.34.0 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
 	github.com/hashicorp/go-immutable-radix v1.3.1 // indirect
 	github.com/hashicorp/go-metrics v0.7.0 // indirect
@@ -63,8 +72,14 @@ require (
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/vishvananda/netns v0.0.5 // indirect
-	golang.org/x/sync v0.24.0 // indirect
-	golang.org/x/tools v0.51.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace v1.48.0 // indirect
+	go.opentelemetry.io/otel/log v1.48.0 // indirect
+	go.opentelemetry.io/otel/metric v1.48.0 // indirect
+	go.opentelemetry.io/proto/otlp v1.11.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/tools v0.52.1-0.20261106145633-d407941a339a // indirect
+	google.golang.org/genproto/googleapis/api v0.0.0-20261202194610-22e8acf14972 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261202194610-22e8acf14972 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

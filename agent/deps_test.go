@@ -40,7 +40,7 @@ var arrows = map[string]string{
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue",
+		"proxy/internal/waitqueue proxy/internal/tracecontext",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -66,6 +66,8 @@ var arrows = map[string]string{
 	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
 
 	"proxy/internal/waitqueue": "proxy/internal/memory",
+
+	"proxy/internal/tracecontext": "proxy/h1 proxy/internal/headers",
 
 	"proxy/internal/htpasswd": "gossip/node",
 	"proxy/internal/memory":   "",
@@ -97,6 +99,7 @@ var arrows = map[string]string{
 
 	"agent/internal/component": "agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
+	"agent/internal/tracing":   "agent/config agent/internal/component proxy status",
 	"agent/internal/listeners": "agent/config agent/internal/upgrade agent/internal/component proxy status",
 	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/replica candidacy gossip/node status/athena",
 	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
@@ -109,7 +112,7 @@ var arrows = map[string]string{
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/channel agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
-		"agent/internal/eventlog proxy proxy/h1 status status/athena",
+		"agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 
@@ -227,6 +230,16 @@ var barred = []struct {
 		},
 		func(p string) bool { return p != "status" && p != "status/athena" },
 		"only status knows Prometheus",
+	},
+	{
+		"OpenTelemetry", func(i string) bool { return strings.HasPrefix(i, "go.opentelemetry.io/") },
+		func(p string) bool { return p != "agent/internal/tracing" },
+		"requests never enter the SDK",
+	},
+	{
+		"OpenTelemetry's global state", func(i string) bool { return i == "go.opentelemetry.io/otel" },
+		func(string) bool { return true },
+		"it belongs to the program that embeds the agent",
 	},
 	{
 		"procfs", func(i string) bool { return strings.HasPrefix(i, "github.com/prometheus/procfs") },

@@ -30,6 +30,7 @@
 //	redirect_loop.go                   the finding for redirects to the request's own URL
 //	buffering.go, activity.go          slow clients, long polls and streams
 //	local_handler.go                   the status page and other local handlers
+//	tracing*.go                        trace headers, sampling and spans
 //	explain.go                         where a hypothetical request would go
 //	access_*.go, route_overlap.go      static analysis and digests of access rules
 //

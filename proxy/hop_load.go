@@ -124,6 +124,9 @@ func (at *attempt) awaitAdmission() error {
 		at.metered.SkipQueue()
 		return nil
 	}
+	if at.span != nil {
+		defer at.span.recordOverloadQueue(x)
+	}
 	admitted := make(chan struct{})
 	at.metered.OnAdmit(func() { close(admitted) })
 	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())

@@ -74,12 +74,15 @@ type Outcome struct {
 	Forward string
 	// Faults are the protocol violations in responses from members other than agents.
 	Faults []Fault
+	// TraceID is the trace ID in hexadecimal, also if it is not sampled; "" without Site.Tracing.
+	TraceID string
 }
 
 // Clone returns a copy that stays valid after Config.Done returns.
 func (o *Outcome) Clone() *Outcome {
 	c := *o
 	c.Faults = slices.Clone(o.Faults)
+	c.TraceID = strings.Clone(o.TraceID)
 	for _, s := range []*string{&c.Method, &c.Target, &c.Proto, &c.Host, &c.Referer, &c.UserAgent, &c.ID} {
 		*s = strings.Clone(*s)
 	}

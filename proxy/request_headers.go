@@ -48,6 +48,9 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 	if !hasPort {
 		b = h1.AppendField(b, "X-Forwarded-Port", headers.PortOrDefault(x.requestedHost(), x.client.Proto))
 	}
+	if x.trace != nil {
+		b = x.trace.replaceHeaders(b, headerStart, at)
+	}
 	if x.rules != nil {
 		b = x.rules.EditRequest(at.memberName(), b, headerStart)
 	}

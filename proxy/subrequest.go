@@ -66,6 +66,9 @@ func prepareSubrequest(sub, parent *exchange, q *filter.Subrequest) error {
 	sub.begin(&subrequestClient{parent.downstream, parent.body.isEmpty}, &conn)
 	sub.client.Init(&sub.req, parent.client.Client, parent.rules.Scheme, nil, "")
 	sub.client.Host, sub.outcome.ID = q.ForwardedHost, requestID(parent)
+	if parent.trace != nil {
+		inheritTrace(sub, parent.trace)
+	}
 	sub.path = urlpath.Parse(headers.UnsafeString(sub.req.Path))
 	sub.route, sub.outcome.Farm = q.Farm.(serviceFarm).route, q.Farm.FarmName()
 	sub.rules = &filter.Request{Rules: []*filter.Rule{{Filter: subrequestEditor(q.Edit)}}}

@@ -42,6 +42,9 @@ func (x *exchange) switchProtocols() {
 	if err != nil {
 		x.reason, x.outcome.Err = failure.ReasonOf(err), err
 	} else {
+		if x.trace != nil {
+			finishTrace(x)
+		}
 		t := &tunnel{idleTimeout: x.site.TunnelIdle, h: x.h, upload: x.body.pump}
 		if t.upload == nil { // otherwise its trailers still need the rules
 			x.route = nil // the tunnel may last for many reloads

@@ -285,6 +285,11 @@ var findingKinds = []findingKind{
 		fix:     "Use one spelling.",
 	},
 	{
+		name:    "tracing",
+		meaning: "The collector is unreachable, rejects spans or is too slow, so spans are lost.",
+		fix:     "Check the collector and `tracing.endpoint`. See [tracing](tracing.md).",
+	},
+	{
 		name:      "uncounted",
 		isOutlook: true,
 		meaning:   "Some agents are too old to report their traffic, so cluster totals omit it.",

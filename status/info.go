@@ -37,8 +37,10 @@ type Info struct {
 
 	Requests uint64 // completed since the agent started
 	LogLost  uint64 // access log lines that could not be written
-	Held     int    // requests that are waiting for a usable member
-	Beats    Beats
+
+	SpansLost uint64 // trace spans that could not be exported
+	Held      int    // requests that are waiting for a usable member
+	Beats     Beats
 
 	Listeners []Listener // names must be unique
 	Mirrors   []Mirror   // URLs must be unique

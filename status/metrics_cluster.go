@@ -24,7 +24,7 @@ type clusterCollector struct {
 	peerAge, beatLateness, nodes                                                                        *prometheus.Desc
 	memberUp, candidate, outstanding, inFlight, memberRequests, memberFailures, memberRefusals, latency *prometheus.Desc
 	seriesOmitted, loadHighWater, beatsSent, beatsReceived, beatsRejected, ready                        *prometheus.Desc
-	warnings, unauthenticated, snapshotAge, buildInfo, chainDropped, logLinesLost, held                 *prometheus.Desc
+	warnings, unauthenticated, snapshotAge, buildInfo, chainDropped, logLinesLost, spansLost, held      *prometheus.Desc
 	connsOpen, connsAccepted, connsRefused, handshakeErrors, http2Faults, requestsPerBeat, herdingRisk  *prometheus.Desc
 	nodeKey, nodesUnencrypted, nodesWithOtherKey, nodesLackingKey, finding                              *prometheus.Desc
 	active, streams, queued, capacity, demoted                                                          *prometheus.Desc
@@ -126,6 +126,8 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 				"are several candidates.", "route"),
 		logLinesLost: d("backhand_access_log_lost_total",
 			"Access log lines that could not be written."),
+		spansLost: d("backhand_trace_spans_lost_total",
+			"Trace spans that were dropped, or that the collector did not accept."),
 		held: d("backhand_held_requests",
 			"Requests that are waiting for a usable member on a route with hold."),
 		connsOpen: d("backhand_connections",
@@ -152,7 +154,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 	return append([]*prometheus.Desc{
 		c.peerAge, c.beatLateness, c.nodes, c.memberUp, c.candidate, c.outstanding, c.inFlight, c.memberRequests, c.memberFailures, c.memberRefusals, c.latency, c.seriesOmitted,
 		c.loadHighWater, c.beatsSent, c.beatsReceived, c.beatsRejected, c.ready, c.warnings, c.unauthenticated, c.snapshotAge, c.buildInfo,
-		c.chainDropped, c.logLinesLost, c.held, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
+		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
 	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs)...)
@@ -273,6 +275,7 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 	e.gauge(c.warnings, float64(len(info.Warnings)))
 	e.gauge(c.unauthenticated, boolToFloat(info.Unauthenticated))
 	e.counter(c.logLinesLost, info.LogLost)
+	e.counter(c.spansLost, info.SpansLost)
 	e.gauge(c.held, float64(info.Held))
 	e.gauge(c.buildInfo, 1, sanitize(info.Version), sanitize(info.Build), runtime.Version())
 }

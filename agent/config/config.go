@@ -24,6 +24,7 @@ type Config struct {
 	Proxy  Proxy
 	ACME   ACME
 
+	Tracing    Tracing
 	Addresses  Addresses
 	Heartbeat  Heartbeat
 	AgentCheck AgentCheck

@@ -34,15 +34,15 @@ listen = 'x'
 `,
 		[]string{"5: unknown setting mod_perl: remove it; the top level accepts acme, addresses, " +
 			"agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, " +
-			"node, proxy, route, serve, status"},
+			"node, proxy, route, serve, status, tracing"},
 	},
 	{"a key of a table at the top", "tries = 3", []string{"2: unknown setting tries: remove it; " +
 		"the top level accepts acme, addresses, agent_check, athena, cluster, cookie, farm, " +
-		"gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status; " +
+		"gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status, tracing; " +
 		"tries belongs under proxy"}},
 	{"a quoted key that is not known", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +
 		"remove it; the top level accepts acme, addresses, agent_check, athena, cluster, cookie, " +
-		"farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status"}},
+		"farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status, tracing"}},
 	{"a dotted key that is not known", "proxy.triess = 3", []string{"2: unknown setting " +
 		"proxy.triess: did you mean tries?"}},
 	{"a number for a string", "[node]\nname = 7", []string{"3: node.name is a number: " +

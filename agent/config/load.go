@@ -151,6 +151,7 @@ func (p *parser) parse(top *section) {
 	p.cfg.HTTPSPort, p.statusTable = p.httpsPort(), top.Section("status")
 	p.readStatus(p.statusTable)
 	p.readLog(top.Section("log"))
+	p.readTracing(top.Section("tracing"))
 	p.proxyTable = top.Section("proxy")
 	p.readProxy(p.proxyTable)
 	p.readHeartbeat(top.Section("heartbeat"))

@@ -55,6 +55,9 @@ type ConnRequest struct {
 	NoRetry bool
 	// Candidate is an idle connection that is not SafeWithoutRetry. Open verifies or replaces it.
 	Candidate *Conn
+
+	// QueueTime, if not nil, is increased by the wait for a free connection.
+	QueueTime *time.Duration
 }
 
 // canReuse reports whether an existing connection satisfies w.
@@ -161,6 +164,9 @@ func (p *Pool) openConn(ctx context.Context, s *Settings, w *ConnRequest) (c *Co
 // acquireSlot returns an existing connection, or nil after reserving a slot for a new one.
 func (p *Pool) acquireSlot(ctx context.Context, w ConnRequest) (*Conn, error) {
 	now := p.set.Config.Now()
+	if total := w.QueueTime; total != nil {
+		defer func() { *total += p.set.Config.Now().Sub(now) }()
+	}
 	p.mu.Lock()
 	s := p.settings.Load()
 	n := len(p.idle) - 1
