@@ -83,6 +83,9 @@ var routeSettings = []routeSetting{
 	}},
 	{key: "rate", percent: 7, values: quoted("10000{n}/s")},
 	{key: "burst", percent: 30, values: []string{"50000"}, applies: has("rate")},
+	{key: "rate_by", percent: 40, values: quoted("client", "header:Session", "cookie:a", "user"), applies: has("rate")},
+	{key: "rate_scope", percent: 30, values: quoted("agent", "cluster"), applies: has("rate")},
+	{key: "rate_headers", percent: 30, values: []string{"true", "false"}, applies: has("rate")},
 
 	{key: "request_headers", percent: 7, values: []string{`{ X-User = "{user}", X-Gone = "" }`}},
 	{key: "response_headers", percent: 7, values: []string{`{ "+X-Route" = "{n}" }`}},
@@ -90,7 +93,7 @@ var routeSettings = []routeSetting{
 	{key: "max_body", percent: 5, values: []string{"0", `"1MiB"`}},
 	{key: "response_head", percent: 5, values: quoted("10m")},
 	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},
-	{key: "hold", percent: 5, values: quoted("0s", "10s")},
+	{key: "hold", percent: 5, values: quoted("0s", "1ms")}, // requests for an empty farm wait that long
 	{key: "retry_404", percent: 5, values: []string{"true", "false"}},
 	{key: "error_pages", percent: 5, values: []string{`{ 4xx = "{dir}/page.html" }`, `{ 503 = "" }`, "{}"}},
 	{key: "intercept_errors", percent: 5, values: []string{"true", "false"}},

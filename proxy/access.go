@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"fmt"
 	"net/netip"
 	"runtime"
 	"time"
@@ -34,19 +33,10 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 		}
 	}
 	open(s.StatusUsers)
-	type limiterKey struct {
-		label string
-		rate  Rate
-	}
-	seen := map[limiterKey]int{} // routes that differ only in their condition have the same label
-	g.Limiters = make([]*rate.Limiter, len(s.Routes.list()))
-	for i, r := range s.Routes.list() {
+	for _, r := range s.Routes.list() {
 		open(r.Users)
-		if key := (limiterKey{r.label, r.Rate}); r.Rate.Requests > 0 {
-			seen[key]++
-			g.Limiters[i] = rates.NewLimiter(fmt.Sprint(seen[key], " ", r.label), r.Rate.interval(), r.Rate.burst())
-		}
 	}
+	g.Limiters = newLimiters(s.Routes.list(), rates)
 	return g
 }
 

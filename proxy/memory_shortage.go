@@ -12,7 +12,7 @@ const shortageFindingDuration = 10 * time.Minute
 // counters, so the times are those at which shortageFindings saw them change.
 type shortageLog struct {
 	mu        sync.Mutex
-	byFeature [3]struct {
+	byFeature [4]struct {
 		count       int64
 		since, last time.Time
 	}
@@ -30,6 +30,10 @@ func (h *Handler) shortageFindings(now time.Time) (out []Finding) {
 		{h.memory.Encoders.Refusals(), "responses were sent uncompressed", raiseLimit},
 		{
 			h.rates.LostLimits(), "clients that were near their rate limit were forgotten",
+			raiseLimit + ", or block the flood of addresses with deny",
+		},
+		{
+			h.rates.Cluster.Overflows(), "some clients of cluster-wide rate limits were counted per agent",
 			raiseLimit + ", or block the flood of addresses with deny",
 		},
 		{

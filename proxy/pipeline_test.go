@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,6 +149,9 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 	rules := Rules{}
 	check := func(name string) {
 		r := &route{Route: Route{Rules: rules}}
+		if name != "Rate" && strings.HasPrefix(name, "Rate") { // these settings modify a rate
+			r.Rate = Rate{Requests: 1, Per: time.Second}
+		}
 		r.compileFilters("")
 		set := slices.DeleteFunc(r.rules, func(rule *filter.Rule) bool { return rule == nil })
 		if len(set) != 1 || rules.IsZero() {

@@ -45,10 +45,18 @@ var ruleKinds = []ruleKind{
 	{"client_cert", true, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return access.ClientCert{}, r.ClientCert
 	}},
+	// Limits by address, by header or cookie, and by user are separate kinds, so that a key that
+	// clients can invent never replaces a limit by address.
 	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
-		return access.Rate{Route: r.index, Text: r.Rate.String()}, r.Rate.Requests > 0
+		return r.compileRate(access.ByAddress)
 	}},
-	// The rate limit precedes the password check, to bound guessing.
+	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		return r.compileRate(access.ByHeader, access.ByCookie)
+	}},
+	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+		return r.compileRate(access.ByUser)
+	}},
+	// The rate limits precede the password check, to bound guessing.
 	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Users(r.Users), r.Users != ""
 	}},

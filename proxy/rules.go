@@ -28,6 +28,13 @@ type Rules struct {
 	// ClientCert requires a certificate from the listener's ClientCAs; other clients get 403.
 	ClientCert bool
 	Rate       Rate
+	// RateBy is the key of Rate: "client" or "", "header:NAME", "cookie:NAME" or "user". Requests
+	// without the key count by address.
+	RateBy string
+	// RateShared makes Rate count the requests to all agents; see [Handler.SendRates].
+	RateShared bool
+	// RateHeaders adds X-RateLimit-Limit, -Remaining and -Reset to responses.
+	RateHeaders bool
 	// Users is an htpasswd file for basic authentication over https. Members get no credentials.
 	Users string
 	// ForwardAuth lets an external service decide on each request. It may be nil.
@@ -80,7 +87,8 @@ const (
 	InheritNothing                    // the route does not inherit, and that is intended
 )
 
-// Rate is a rate limit per agent and client (IPv4 address or IPv6 /64). Excess requests get 429.
+// Rate is a rate limit, by default per agent and client (IPv4 address or IPv6 /64). Excess requests
+// get 429.
 type Rate struct {
 	Requests int // 0: no limit
 	Per      time.Duration

@@ -213,9 +213,10 @@ var findingKinds = []findingKind{
 		fix:     "Check for VM migration, `SIGSTOP` or CPU starvation.",
 	},
 	{
-		name:    "rate",
-		meaning: "Most rate-limited requests come from one proxy, so its clients share a limit.",
-		fix:     "Add your proxy to `proxy.trusted_proxies`.",
+		name: "rate",
+		meaning: "Most rate-limited requests come from one proxy, so its clients share a limit; " +
+			"or a cluster-wide limit lacks enforced keys.",
+		fix: "Add your proxy to `proxy.trusted_proxies`, or enforce keys.",
 	},
 	{
 		name:     "redirect",

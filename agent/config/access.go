@@ -48,6 +48,7 @@ func (p *parser) checkAccess() {
 		p.Wrong(1, "%v", err)
 		return
 	}
+	p.warnRateOptions()
 	for _, b := range site.Bypasses() {
 		p.warnBypass(b)
 	}

@@ -583,6 +583,7 @@ func (p *parser) readRules(s *section) proxy.Rules {
 		Responses: p.readResponseRules(s), ForwardAuth: p.readForwardAuth(s),
 		RewriteLocation: s.Enum("rewrite_location", "", "true", "false", "always"),
 	}
+	p.readRateOptions(s, &r)
 	var allowOK, denyOK bool
 	r.Allow, allowOK = p.readClientNetworks(s, "allow")
 	r.Deny, denyOK = p.readClientNetworks(s, "deny")

@@ -33,6 +33,9 @@ const featureRules = `deny = ["{dir}/denied"]
 allow = ["10.0.0.0/8"]
 rate = "1000/s"
 burst = 2000
+rate_by = "header:Forwarded"
+rate_scope = "cluster"
+rate_headers = true
 request_headers = { X-Request-Id = "{id}" }
 response_headers = { X-Client = "{client}" }
 max_body = "10MiB"

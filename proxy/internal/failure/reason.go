@@ -109,7 +109,7 @@ var responses = [numReasons]struct {
 	},
 	NoClientCert: {"client_cert", http.StatusForbidden, "A valid client certificate from a " +
 		"trusted CA is required."},
-	RateLimited: {"rate", http.StatusTooManyRequests, "Too many requests from this address " +
+	RateLimited: {"rate", http.StatusTooManyRequests, "Too many requests from this client " +
 		"(rate); see the Retry-After header."},
 	PasswordNeedsHTTPS: {"users_plain", http.StatusForbidden, "A password is required, " +
 		"and is accepted only over HTTPS."},

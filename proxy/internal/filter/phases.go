@@ -1,10 +1,15 @@
 package filter
 
 import (
+	"errors"
 	"slices"
 
 	"backhand/proxy/internal/errorpage"
 )
+
+// ErrAdmitted ends admission successfully. An Admitter that needs the results of the later rules
+// runs them itself with Request.Admit, and then returns their error or ErrAdmitted.
+var ErrAdmitted = errors.New("all rules have admitted the request")
 
 // Rejection is the error of an Admitter, with its rule.
 type Rejection struct {
@@ -23,6 +28,9 @@ func (r *Request) Admit(from int) error {
 	for _, rule := range r.Rules[from:] {
 		if f, ok := rule.Filter.(Admitter); ok {
 			if err := f.Admit(r); err != nil {
+				if err == ErrAdmitted {
+					return nil
+				}
 				if _, isNested := err.(*Rejection); isNested { // the rule has run the later ones
 					return err
 				}

@@ -1,8 +1,9 @@
 package rate
 
 import (
-	"hash/maphash"
 	"math"
+	"math/bits"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,9 +28,12 @@ const (
 // doubles. At the maximum size, the row evicts the client that has used the least of its burst, so
 // a flood of new addresses is not locked out and does not reset clients that are at their limit.
 type Table struct {
+	Cluster  Cluster
+	Attempts Attempts
+
 	share      *memory.Share
 	epoch      time.Time
-	seed       maphash.Seed
+	seed       [4]uint64
 	shards     [numShards]shard
 	lostLimits atomic.Int64
 }
@@ -61,7 +65,47 @@ func (c *slot) usage(at time.Duration) float64 {
 
 // NewTable returns an empty table that grows within share. It never shrinks.
 func NewTable(share *memory.Share, now time.Time) *Table {
-	return &Table{share: share, epoch: now, seed: maphash.MakeSeed()}
+	t := &Table{share: share, epoch: now}
+	for i := range t.seed {
+		t.seed[i] = rand.Uint64()
+	}
+	t.Cluster.init(t)
+	return t
+}
+
+func (t *Table) elapsed(now time.Time) time.Duration { return max(0, now.Sub(t.epoch)) }
+
+// hash mixes its arguments with the secret seed, in the manner of wyhash. Unlike that of package
+// maphash, the seed can be passed to the new process of an upgrade.
+func (t *Table) hash(limiter uint64, c Client) uint64 {
+	mix := func(a, b uint64) uint64 {
+		hi, lo := bits.Mul64(a, b)
+		return hi ^ lo
+	}
+	h := mix(mix(c[0]^t.seed[0], c[1]^t.seed[1])^t.seed[2], limiter^t.seed[3])
+	return mix(h, 0x9e3779b97f4a7c15)
+}
+
+// maxSize returns the bytes that the rows may use. A cluster in use gets half of the share.
+func (t *Table) maxSize() int64 {
+	if t.Cluster.isUsed() {
+		return min(t.share.Limit()/2, maxTableSize)
+	}
+	return min(t.share.Limit(), maxTableSize)
+}
+
+// find returns the slot for key, or nil. s must be locked.
+func (s *shard) find(key slotKey) *slot {
+	if s.rows == nil {
+		return nil
+	}
+	r := key.rowIn(s.rows)
+	for i := range r {
+		if r[i].key == key {
+			return &r[i]
+		}
+	}
+	return nil
 }
 
 // LostLimits returns how often the full table has evicted a client that had used much of its burst.
@@ -73,13 +117,10 @@ func (t *Table) findOrAdd(s *shard, key slotKey, at time.Duration) *slot {
 		s.rows = make([]row, 1) // 32 KiB in all shards, which even the smallest share can spare
 	}
 	for {
-		r := key.rowIn(s.rows)
-		for i := range r {
-			if r[i].key == key {
-				return &r[i]
-			}
+		if c := s.find(key); c != nil {
+			return c
 		}
-		least, usage := r.findLeastUsed(at)
+		least, usage := key.rowIn(s.rows).findLeastUsed(at)
 		if usage > 0 && t.grow(s, at) {
 			continue
 		}
@@ -91,8 +132,16 @@ func (t *Table) findOrAdd(s *shard, key slotKey, at time.Duration) *slot {
 	}
 }
 
+// findLeastUsed prefers the oldest of the slots without debt, so that Cluster can recognize a
+// client that returns.
 func (r *row) findLeastUsed(at time.Duration) (least *slot, usage float64) {
-	usage = math.Inf(1)
+	least = &r[0]
+	for i := range r {
+		if r[i].paidUntil < least.paidUntil {
+			least = &r[i]
+		}
+	}
+	usage = least.usage(at)
 	for i := 0; i < len(r) && usage > 0; i++ {
 		if u := r[i].usage(at); u < usage {
 			least, usage = &r[i], u
@@ -104,7 +153,7 @@ func (r *row) findLeastUsed(at time.Duration) (least *slot, usage float64) {
 // grow doubles a shard, unless it would exceed its equal part of the share.
 func (t *Table) grow(s *shard, at time.Duration) bool {
 	size := int64(len(s.rows)) * rowSize
-	if 2*size*numShards > min(t.share.Limit(), maxTableSize) || !t.share.Reserve(size) {
+	if 2*size*numShards > t.maxSize() || !t.share.Reserve(size) {
 		return false
 	}
 	rows := make([]row, 2*len(s.rows))

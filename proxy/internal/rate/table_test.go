@@ -83,3 +83,18 @@ func TestTableCountsLostLimits(t *testing.T) {
 		t.Errorf("%d limits were lost, want at least %d", lost, smallTableSlots)
 	}
 }
+
+func TestTableRemembersRecentClientsWithoutDebt(t *testing.T) {
+	table := newTable(0)
+	table.seed = [4]uint64{1 << 60, 3 << 50, 5 << 40, 7 << 30}
+	l := table.NewLimiter("", time.Millisecond, 1)
+	const clients = 200
+	for c := range clients {
+		l.Take(clientNumber(c), start.Add(time.Duration(c)*time.Second))
+	}
+	for c := range clients {
+		if l.localPaidUntil(AddrClient(clientNumber(c))) == 0 {
+			t.Fatalf("client %d was forgotten, although the table has free slots", c)
+		}
+	}
+}

@@ -101,6 +101,8 @@ var meanings = []struct{ what, text, want string }{
 	{"streamed requests", proxied("proxy_request_buffering off;"), `buffer = "response"`},
 	{"a Unix socket", server("location / { proxy_pass http://unix:/run/a.sock:/; }"), `url = "unix:/run/a.sock"`},
 	{"the scheme of the client", server("return 301 $scheme://www.test$request_uri;"), `redirect = "{scheme}://www.test{uri}"`},
+	{"rates by header", "limit_req_zone $http_x_api_key zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "header:x-api-key"`},
+	{"rates by cookie", "limit_req_zone $cookie_sid zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "cookie:sid"`},
 	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},
 	{"what an agent refuses is listed", proxied("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
 	{"a filter is lost for proxied requests", server("ssi on; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...ssi on -- proxied requests no longer"},

@@ -470,15 +470,34 @@ func convertAllowDeny(list []*directive, r *rule) []*rule {
 }
 
 func (n nginxConverter) convertLimitReq(r *rule, d *directive) {
-	for _, zone := range n.httpBlock.findAll("limit_req_zone/$remote_addr limit_req_zone/$binary_remote_addr") {
-		if strings.HasPrefix(zone.optionValue("zone"), d.optionValue("zone")+":") && r.get("rate") == "" {
+	for _, zone := range n.httpBlock.findAll("limit_req_zone") {
+		key, isKnown := convertLimitKey(zone.arg(0))
+		if isKnown && strings.HasPrefix(zone.optionValue("zone"), d.optionValue("zone")+":") && r.get("rate") == "" {
 			burst, _ := strconv.Atoi(d.optionValue("burst"))
 			r.set("rate", tomlString(strings.Replace(zone.optionValue("rate"), "r/", "/", 1)), zone, d)
 			r.set("burst", strconv.Itoa(burst+1), d)
-			d.addNote(Approximated,
-				"each route has its own counter, and excess requests get 429 instead of being delayed")
+			note := "each route has its own counter, and excess requests get 429 instead of being delayed"
+			if key != "" {
+				r.set("rate_by", tomlString(key), zone, d)
+				note += "; requests without the key count by address"
+			}
+			d.addNote(Approximated, note)
 			return
 		}
 	}
-	d.requireFailClosed("a route has one rate, counted by client address: set rate and burst")
+	d.requireFailClosed("a route has one rate, counted by address, header, cookie or user: set rate and rate_by")
+}
+
+var limitKeyPattern = regexp.MustCompile(`^\$(http|cookie)_(\w+)$`)
+
+// convertLimitKey returns the rate_by for the key of a limit_req_zone, or "" for the address.
+func convertLimitKey(variable string) (key string, ok bool) {
+	switch m := limitKeyPattern.FindStringSubmatch(variable); {
+	case m == nil:
+		return "", variable == "$remote_addr" || variable == "$binary_remote_addr"
+	case m[1] == "http":
+		return "header:" + strings.ReplaceAll(m[2], "_", "-"), true
+	default:
+		return "cookie:" + m[2], true
+	}
 }

@@ -63,7 +63,7 @@ var nginxReasons = []unsupportedReason{
 	},
 	{"limit_rate*", "the agent does not limit bandwidth"},
 	{"limit_conn*", "use listen.connections_per_address, which counts all routes together"},
-	{"limit_req*", "a route has one rate, counted by client address: set rate and burst"},
+	{"limit_req*", "a route has one rate, counted by address, header, cookie or user: set rate and rate_by"},
 	{"auth_basic* auth_request* auth_jwt* auth_delay satisfy secure_link* allow deny", reasonUnsupportedAuth},
 	{"modsecurity*", reasonNoWAF},
 	{"*_by_lua* lua_* js_* perl*", reasonNoScripts},

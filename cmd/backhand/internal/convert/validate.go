@@ -71,7 +71,7 @@ func (c *converter) dropLine(l outputLine, reason string) {
 		from = l.entry.sources
 	}
 	if r := t.sourceRule; r != nil {
-		if slices.Contains(strings.Fields("allow rate burst farm to redirect answer path_regex host_regex"), l.entry.key) ||
+		if slices.Contains(strings.Fields("allow rate rate_by burst farm to redirect answer path_regex host_regex"), l.entry.key) ||
 			strings.HasPrefix(l.entry.key, "forward_auth.") {
 			r.failClosedForAll(from, reason)
 			return

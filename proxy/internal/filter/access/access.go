@@ -10,11 +10,9 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/netset"
-	"backhand/proxy/internal/rfc7239"
 )
 
 // Answer responds with a fixed status.
@@ -89,34 +87,3 @@ func (ClientCert) Admit(r *filter.Request) error {
 func (ClientCert) Explain(e *filter.Explanation) { e.Add("demanded") }
 func (ClientCert) Identity() string              { return "" }
 func (ClientCert) Outline() string               { return "true" }
-
-// Rate limits the requests of each client.
-type Rate struct {
-	Route int    // the index of its limiter in filter.Site
-	Text  string // such as "10/s, burst 20"
-}
-
-func (l Rate) Admit(r *filter.Request) error {
-	if r.IsExplain || r.IsRerouted { // a request counts once
-		return nil
-	}
-	r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
-	if wait := failure.RetryAfter(r.Site.Limiters[l.Route].Take(r.Client.Client, r.Time)); wait > 0 {
-		r.AddAnswerHeader("Retry-After", strconv.Itoa(wait.Seconds()))
-		return failure.New(failure.RateLimited, wait)
-	}
-	return nil
-}
-
-func (l Rate) Explain(e *filter.Explanation) { e.Add(l.Text) }
-func (l Rate) Identity() string              { return l.Text }
-func (l Rate) Outline() string               { return l.Text }
-
-// clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
-func clientIsProxy(r *filter.Request) bool {
-	if len(r.Client.ForwardedFor) == 0 {
-		return !r.Client.PeerTrusted && r.Head.Has(h1.XForwardedFor)
-	}
-	first, ok := rfc7239.ParseNode(r.Client.ForwardedFor[0])
-	return ok && first != r.Client.Client
-}

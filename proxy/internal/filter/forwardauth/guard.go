@@ -70,7 +70,7 @@ func (g *Guard) Admit(r *filter.Request) error {
 		if reply.Status/100 != 2 {
 			return g.reject(r, reply)
 		}
-		r.Attach(&admission{g.identity, reply})
+		r.Attach(&admission{g.identity, reply, g.settings.CopyHeaders})
 	}
 	r.RemoveHeaders(g.copied)
 	for _, f := range reply.Header {
@@ -152,6 +152,23 @@ func isNavigation(req *h1.Request) bool {
 type admission struct {
 	identity string // of the Guard
 	reply    *filter.Reply
+	copied   []string
+}
+
+// User returns the user that the service has named, or nil. It is the value of the first copied
+// header that has "user" in its name, or else of the first copied header.
+func (a *admission) User() []byte {
+	if len(a.copied) == 0 {
+		return nil
+	}
+	namesUser := func(name string) bool { return strings.Contains(strings.ToLower(name), "user") }
+	name := a.copied[max(0, slices.IndexFunc(a.copied, namesUser))]
+	for _, f := range a.reply.Header {
+		if headers.EqualFold(f.Name, name) {
+			return f.Value
+		}
+	}
+	return nil
 }
 
 func (*admission) Explain(*filter.Explanation) {}

@@ -1,0 +1,157 @@
+package access
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/rate"
+	"backhand/proxy/internal/rfc7239"
+)
+
+// maxAttemptWait bounds the wait for other requests from one address to be authenticated.
+const maxAttemptWait = 10 * time.Second
+
+// Rate limits the requests of each client.
+type Rate struct {
+	Route   int    // the index of its limiter in filter.Site
+	Text    string // such as "10/s, burst 20"
+	Key     RateKey
+	Headers bool // responses show the quota
+}
+
+func (l *Rate) Admit(r *filter.Request) error {
+	if r.IsExplain || r.IsRerouted { // a request counts once
+		return nil
+	}
+	switch l.Key.Source {
+	case ByAddress:
+		return l.countAddress(r)
+	case ByUser:
+		return l.admitUser(r)
+	}
+	// Applications differ in which of several values they read, so each value counts.
+	var buf [maxKeyValues + 1]rate.Client
+	clients := l.Key.appendClients(buf[:0], &r.Head.Section)
+	if len(clients) == 0 {
+		return l.countAddress(r)
+	}
+	if len(clients) > maxKeyValues {
+		r.AnswerBody = []byte("The request has too many values for " + l.Key.String() + " (rate_by).\n")
+		r.AddAnswerHeader("Content-Type", "text/plain; charset=utf-8")
+		return failure.New(failure.RateLimited, failure.RouteStatus(http.StatusBadRequest))
+	}
+	for _, c := range clients {
+		if err := l.count(r, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Rate) countAddress(r *filter.Request) error {
+	r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
+	return l.count(r, rate.AddrClient(r.Client.Client))
+}
+
+func (l *Rate) count(r *filter.Request, c rate.Client) error {
+	return l.applyQuota(r, r.Site.Limiters[l.Route].Count(c, r.Time))
+}
+
+func (l *Rate) applyQuota(r *filter.Request, q rate.Quota) error {
+	if l.Headers {
+		l.attachQuota(r, q)
+	}
+	if wait := failure.RetryAfter(q.Wait); wait > 0 {
+		r.AnswerHeaders, r.AnswerBody = nil, nil // of a later rule; see admitUser
+		r.AddAnswerHeader("Retry-After", strconv.Itoa(wait.Seconds()))
+		return failure.New(failure.RateLimited, wait)
+	}
+	return nil
+}
+
+// admitUser runs the later rules, and counts the request for the user that they authenticate.
+// Other requests count by address, and an address at its limit cannot try another password.
+func (l *Rate) admitUser(r *filter.Request) error {
+	limiter, addr := r.Site.Limiters[l.Route], rate.AddrClient(r.Client.Client)
+	if q := beginAttempt(r, limiter, addr); q.Wait > 0 {
+		r.Site.ProxyDetector.Sample(r.Client.Client, clientIsProxy(r), r.Time)
+		return l.applyQuota(r, q)
+	}
+	defer limiter.EndAttempt(addr)
+	position := slices.IndexFunc(r.Rules, func(rule *filter.Rule) bool { return rule.Filter == l })
+	later := r.Admit(position + 1)
+	var err error
+	if user := findUser(r); len(user) == 0 {
+		err = l.countAddress(r)
+	} else {
+		r.Site.ProxyDetector.Sample(r.Client.Client, false, r.Time) // it shares no limit
+		err = l.count(r, rate.NamedClient(user))
+	}
+	switch {
+	case err != nil:
+		return err
+	case later != nil:
+		return later
+	}
+	return filter.ErrAdmitted
+}
+
+// beginAttempt waits until the address may try to authenticate, unless it returns a Wait.
+func beginAttempt(r *filter.Request, limiter *rate.Limiter, addr rate.Client) rate.Quota {
+	q, retry := limiter.BeginAttempt(addr, r.Time)
+	if retry == nil {
+		return q
+	}
+	ctx, done := r.Context()
+	defer done()
+	ctx, cancel := context.WithTimeout(ctx, maxAttemptWait)
+	defer cancel()
+	for retry != nil {
+		select {
+		case <-retry:
+			q, retry = limiter.BeginAttempt(addr, r.Time)
+		case <-ctx.Done():
+			return rate.Quota{Wait: time.Second, Debt: q.Debt}
+		}
+	}
+	return q
+}
+
+// findUser returns the name that a password or an authentication service has confirmed, or nil.
+func findUser(r *filter.Request) []byte {
+	if r.User != "" {
+		return []byte(r.User)
+	}
+	for _, rule := range r.Rules {
+		if f, ok := rule.Filter.(interface{ User() []byte }); ok && len(f.User()) > 0 {
+			return f.User()
+		}
+	}
+	return nil
+}
+
+func (l *Rate) Explain(e *filter.Explanation) {
+	if l.Headers {
+		e.Add(l.Text + ", with response headers")
+	} else {
+		e.Add(l.Text)
+	}
+}
+
+func (l *Rate) Identity() string { return l.Text }
+func (l *Rate) Outline() string  { return l.Text }
+
+// clientIsProxy reports whether the presumed client itself names a client in X-Forwarded-For.
+func clientIsProxy(r *filter.Request) bool {
+	if len(r.Client.ForwardedFor) == 0 {
+		return !r.Client.PeerTrusted && r.Head.Has(h1.XForwardedFor)
+	}
+	first, ok := rfc7239.ParseNode(r.Client.ForwardedFor[0])
+	return ok && first != r.Client.Client
+}

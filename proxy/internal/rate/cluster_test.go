@@ -1,0 +1,444 @@
+package rate
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"flag"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var numSeeds = flag.Int("cluster.seeds", 0, "number of generated cases for shared rate limits")
+
+const ms = time.Millisecond
+
+// simulation is a cluster on a simulated clock, with a network that loses, repeats and reorders.
+type simulation struct {
+	t        *testing.T
+	rand     *rand.Rand
+	at       time.Duration
+	agents   []*simAgent
+	interval time.Duration
+	burst    int
+	loss     float64
+	maxDelay time.Duration
+	inFlight map[time.Duration][]delivery
+	sent     int // bytes
+}
+
+type delivery struct {
+	to   int
+	note []byte
+}
+
+type simAgent struct {
+	*Limiter
+	sim        *simulation
+	sendingKey uint8
+	nextNote   time.Duration
+}
+
+func (a *simAgent) SendingKey() uint8 { return a.sendingKey }
+
+func (a *simAgent) Secret(key uint8) []byte {
+	if key == 0 {
+		return nil
+	}
+	return []byte{key}
+}
+
+func (a *simAgent) Send(note []byte) int {
+	s := a.sim
+	if s.sent += len(note); len(note) > MaxNote {
+		s.t.Fatalf("a note has %d bytes", len(note))
+	}
+	for to := range s.agents {
+		for n := 1 + s.rand.IntN(20)/19; n > 0; n-- {
+			if s.rand.Float64() >= s.loss {
+				at := s.at + ms + time.Duration(s.rand.Int64N(int64(s.maxDelay))).Truncate(ms)
+				s.inFlight[at] = append(s.inFlight[at], delivery{to, note})
+			}
+		}
+	}
+	return 1
+}
+
+func newSimulation(t *testing.T, seed uint64, interval time.Duration, burst int) *simulation {
+	s := &simulation{
+		t: t, rand: rand.New(rand.NewPCG(seed, 0)), interval: interval, burst: burst, loss: 0.2,
+		maxDelay: 20 * ms, inFlight: map[time.Duration][]delivery{}, at: time.Second,
+	}
+	s.agents = []*simAgent{s.newAgent(), s.newAgent(), s.newAgent()}
+	return s
+}
+
+func (s *simulation) newAgent() *simAgent {
+	table := newTable(128 << 20)
+	table.epoch = s.now().Add(-time.Duration(1 + s.rand.Int64N(int64(time.Hour))))
+	table.seed = [4]uint64{s.rand.Uint64(), s.rand.Uint64(), s.rand.Uint64(), s.rand.Uint64()}
+	l := table.NewLimiter("", s.interval, s.burst)
+	table.Cluster.Share([]*Limiter{l})
+	return &simAgent{Limiter: l, sim: s, sendingKey: 1}
+}
+
+func (s *simulation) now() time.Time { return start.Add(s.at) }
+
+// run advances the clock in steps of 1 ms, and calls each in every step unless it is nil.
+func (s *simulation) run(d time.Duration, each func()) {
+	for end := s.at + d; s.at < end; s.at += ms {
+		for _, d := range s.inFlight[s.at] {
+			a := s.agents[d.to]
+			if err := a.table.Cluster.Receive(d.note, a, s.now()); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		delete(s.inFlight, s.at)
+		if each != nil {
+			each()
+		}
+		for _, a := range s.agents {
+			c := &a.table.Cluster
+			if s.at%sweepInterval == 0 {
+				c.sweep(a.table.elapsed(s.now()))
+			}
+			if s.at < a.nextNote || len(c.wake) == 0 && s.at%minNoteSpacing != 0 {
+				continue
+			}
+			if len(c.wake) > 0 {
+				<-c.wake
+			}
+			if list, at, _ := c.takeReports(s.now); list != nil {
+				c.send(a, list, at)
+				a.nextNote = s.at + minNoteSpacing
+			}
+		}
+	}
+}
+
+// send sends n requests of a client to an agent at once, and returns how many it allows.
+func (s *simulation) send(agent, client, n int) (allowed int) {
+	for range n {
+		if s.agents[agent].Take(clientNumber(client), s.now()) == 0 {
+			allowed++
+		}
+	}
+	return allowed
+}
+
+// stream returns a function for run that calls f at an even rate.
+func stream(perStep float64, f func()) func() {
+	due := 1 - perStep
+	return func() {
+		for due += perStep; due >= 1; due-- {
+			f()
+		}
+	}
+}
+
+type spreadCase struct {
+	interval               time.Duration
+	burst, factor, clients int
+	flood                  int // addresses that send one request each
+}
+
+// check lets clients spread their requests for a minute, and compares with a single limiter.
+func (tc spreadCase) check(t *testing.T, seed uint64) {
+	s := newSimulation(t, seed, tc.interval, tc.burst)
+	single := newTable(0).NewLimiter("", tc.interval, tc.burst)
+	got, want := make([]int, tc.clients), 0
+	requests, flooded := 0, 0
+	attack := stream(float64(tc.clients*tc.factor)*float64(ms)/float64(tc.interval), func() {
+		client, agent := requests%tc.clients, requests/tc.clients%3
+		if requests++; seed%2 == 1 {
+			agent = s.rand.IntN(3)
+		}
+		got[client] += s.send(agent, client, 1)
+		if client == 0 && single.Take(clientNumber(0), s.now()) == 0 {
+			want++
+		}
+	})
+	flood := stream(float64(tc.flood)/70_000, func() {
+		if flooded++; s.send(flooded%3, tc.clients+flooded, 1) == 0 {
+			t.Fatal("a client's first request was refused")
+		}
+	})
+	s.run(10*time.Second, flood)
+	s.run(time.Minute, func() { flood(); attack() })
+	worst := 0
+	for _, n := range got {
+		worst = max(worst, n)
+	}
+	t.Logf("%+v: %d allowed, %d by one agent, %d bytes/s", tc, worst, want, s.sent/3/70)
+	if float64(worst) > 1.2*float64(want) || float64(got[0]) < 0.8*float64(want) {
+		t.Errorf("%+v, seed %d: up to %d requests were allowed, and %d by a single agent", tc, seed, worst, want)
+	}
+	for _, a := range s.agents {
+		if used := a.table.size() + a.table.Cluster.size; used > a.table.share.Limit() {
+			t.Errorf("an agent uses %d bytes, more than its share", used)
+		}
+	}
+}
+
+func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
+
+func TestSpreadingDoesNotMultiplyTheLimit(t *testing.T) {
+	cases := []spreadCase{
+		{6 * time.Second, 10, 10, 20, 0},
+		{6 * time.Second, 1, 10, 20, 0},
+		{100 * ms, 10, 2, 1, 0}, // each agent alone would allow all requests
+		{10 * ms, 1, 10, 1, 0},
+	}
+	if isFullSuite() {
+		cases = append(cases, []spreadCase{
+			{ms, 5, 10, 1, 0},
+			{200 * ms, 5, 10, 300, 0},
+			{6 * time.Second, 1, 10, 300, 1e6},
+		}...)
+	}
+	if *numSeeds > 0 {
+		cases = append(cases, []spreadCase{
+			{6 * time.Second, 10, 10, 300, 1e6},
+			{10 * ms, 2, 10, 3, 1e6},
+			{20 * ms, 2, 10, 300, 0},
+		}...)
+	}
+	for i, tc := range cases {
+		tc.check(t, uint64(i))
+	}
+}
+
+// generateLimit returns a limit from 10/m to 1000/s, with the default or a small burst.
+func generateLimit(seed uint64) (interval time.Duration, burst int) {
+	r := rand.New(rand.NewPCG(seed, 1))
+	interval = []time.Duration{6000, 2000, 1000, 500, 200, 100, 20, 10, 1}[r.IntN(9)] * ms
+	if burst = []int{0, 0, 1, 2, 5}[r.IntN(5)]; burst > 0 {
+		return interval, burst
+	}
+	if interval >= time.Second {
+		return interval, int(time.Minute / interval)
+	}
+	return interval, int(time.Second / interval)
+}
+
+func forSeeds(f func(seed uint64)) {
+	n := 1
+	if isFullSuite() {
+		n = 4
+	}
+	for seed := range max(n, *numSeeds) {
+		f(uint64(seed))
+	}
+}
+
+func TestGeneratedSpreadingClients(t *testing.T) {
+	forSeeds(func(seed uint64) {
+		interval, burst := generateLimit(seed)
+		spreadCase{interval, burst, 10, min(300, 1+int(interval/(20*ms))), 0}.check(t, seed)
+	})
+}
+
+// The client uses all that a single limiter allows, in bursts and pauses, while the network fails.
+func TestClientWithinTheLimitIsNeverRefused(t *testing.T) {
+	forSeeds(func(seed uint64) {
+		interval, burst := generateLimit(seed)
+		s := newSimulation(t, seed, interval, burst)
+		single := newTable(0).NewLimiter("", interval, burst)
+		for range 20 {
+			s.loss = []float64{0, 0.2, 0.2, 0.9, 1}[s.rand.IntN(5)]
+			first, spread, chance := s.rand.IntN(3), 1+s.rand.IntN(3), []float64{0, 0.002, 0.1, 1}[s.rand.IntN(4)]
+			s.run(time.Duration(1+s.rand.IntN(4000))*ms, func() {
+				for s.rand.Float64() < chance && single.Take(clientNumber(0), s.now()) == 0 {
+					if s.send((first+s.rand.IntN(spread))%3, 0, 1) == 0 {
+						t.Fatalf("seed %d, interval %v, burst %d: refused at %v", seed, interval, burst, s.at)
+					}
+				}
+			})
+		}
+	})
+}
+
+func TestBurstOnOneAgentCountsOnTheNext(t *testing.T) {
+	for _, interval := range []time.Duration{6 * time.Second, 500 * ms} {
+		s := newSimulation(t, 1, interval, 10)
+		s.agents[0].sendingKey = 2 // during a key rotation
+		for agent, want := range []int{10, 0} {
+			allowed := 0
+			s.run(10*ms, func() { allowed += s.send(agent, 0, 1) })
+			if s.run(100*ms, nil); allowed != want {
+				t.Errorf("interval %v: agent %d allowed %d requests, want %d", interval, agent, allowed, want)
+			}
+		}
+	}
+}
+
+// The manual's bound: agents × (burst + rate × delay) more than a single agent.
+func TestWorstCaseOvershoot(t *testing.T) {
+	const interval, burst, delay = 10 * ms, 50, 500 * ms
+	s := newSimulation(t, 1, interval, burst)
+	s.loss, s.maxDelay = 0, delay-minNoteSpacing-ms
+	allowed, began := 0, s.at
+	s.run(20*time.Second, func() {
+		for agent := range s.agents {
+			for s.send(agent, 0, 1) == 1 {
+				allowed++
+			}
+		}
+		single := burst + int((s.at-began)/interval)
+		if bound := single + 2*(burst+int(delay/interval)) + int(reportGrace/interval); allowed > bound {
+			t.Fatalf("%d requests were allowed after %v, want at most %d", allowed, s.at-began, bound)
+		}
+	})
+}
+
+func TestPartitionLimitsEachSideAndBoundsTheDebt(t *testing.T) {
+	s := newSimulation(t, 1, 100*ms, 10)
+	s.loss = 1
+	allowed := 0
+	attack := stream(0.02, func() { allowed += s.send(0, 0, 1) + s.send(1, 0, 1) + s.send(2, 0, 1) })
+	if s.run(time.Minute, attack); allowed < 3*600 || allowed > 3*610 {
+		t.Errorf("three separated agents allowed %d requests, want 600 and a burst each", allowed)
+	}
+	s.loss = 0
+	s.run(time.Second, attack)
+	if s.run(maxWait, nil); s.send(0, 0, 1) == 0 {
+		t.Error("the client is still locked out")
+	}
+}
+
+func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
+	s := newSimulation(t, 1, 100*ms, 10)
+	s.loss = 0
+	s.send(0, 1, 10) // so that the others know the sender's clock
+	s.run(time.Second, nil)
+	var held []delivery
+	s.send(0, 0, 10)
+	s.run(30*time.Second, func() {
+		for at, list := range s.inFlight {
+			held = append(held, list...)
+			delete(s.inFlight, at)
+		}
+	})
+	s.inFlight[s.at] = held
+	if s.run(ms, nil); len(held) == 0 || s.send(1, 0, 10) != 10 {
+		t.Errorf("%d old notes have reduced the burst", len(held))
+	}
+}
+
+func TestRestartsAndUpgradesCountEachRequestOnce(t *testing.T) {
+	for _, isUpgrade := range []bool{false, true} {
+		s := newSimulation(t, 1, time.Hour, 20)
+		s.loss = 0
+		s.send(0, 0, 5)
+		s.send(1, 0, 5)
+		s.run(time.Second, nil)
+		state := s.agents[0].table.Save(s.now())
+		s.agents[0] = s.newAgent()
+		if isUpgrade {
+			if err := s.agents[0].table.Restore(state, s.now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.send(0, 0, 3)
+		s.run(time.Second, nil)
+		s.send(1, 0, 1)
+		s.run(time.Second, nil)
+		// A restart loses the agent's own 5 requests, and an upgrade the first report after it.
+		want := map[bool][]int{false: {11, 6, 6}, true: {7, 6, 6}}[isUpgrade]
+		for i, a := range s.agents {
+			if got := a.Remaining(a.Peek(AddrClient(clientNumber(0)), s.now())); got != want[i] {
+				t.Errorf("upgrade %v: agent %d has %d requests left, want %d", isUpgrade, i, got, want[i])
+			}
+		}
+	}
+}
+
+func TestSaveKeepsTheMostLimitedClients(t *testing.T) {
+	old, next := newTable(0), newTable(0)
+	l, greedy := old.NewLimiter("", time.Minute, 10), ip("192.0.2.1")
+	for c := range maxSavedClients + 1000 {
+		l.Take(clientNumber(c), start)
+	}
+	for range 10 {
+		l.Take(greedy, start)
+	}
+	state, later := old.Save(start), start.Add(time.Second)
+	if err := next.Restore(state, later); err != nil || len(state) > 513<<10 {
+		t.Fatalf("%d bytes, error %v", len(state), err)
+	}
+	if wait := next.NewLimiter("", time.Minute, 10).Take(greedy, later); wait != 59*time.Second {
+		t.Errorf("the client waits %v", wait)
+	}
+}
+
+func TestLightClientsAndMissingKeysSendNothing(t *testing.T) {
+	s := newSimulation(t, 1, 20*ms, 100)
+	s.agents[1].sendingKey = 0
+	s.run(10*time.Second, stream(0.001, func() { s.send(0, 0, 3); s.send(1, 1, 100) }))
+	if s.run(10*time.Second, nil); s.sent > 0 || s.agents[0].table.Cluster.size+s.agents[1].table.Cluster.size > 0 {
+		t.Errorf("%d bytes were sent, or records remain", s.sent)
+	}
+}
+
+type recordingPeers struct {
+	simAgent
+	notes chan []byte
+}
+
+func (p *recordingPeers) Send(note []byte) int { p.notes <- note; return 1 }
+
+func TestRunSendsPromptlyWithinItsBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := NewTable(newTable(0).share, time.Now())
+		l := table.NewLimiter("", time.Second, 1)
+		table.Cluster.Share([]*Limiter{l})
+		peers := &recordingPeers{simAgent{sendingKey: 1}, make(chan []byte, 10_000)}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go table.Cluster.Run(ctx, peers, time.Now)
+		time.Sleep(time.Minute)
+		l.Take(clientNumber(0), time.Now())
+		if synctest.Wait(); len(peers.notes) != 1 {
+			t.Fatalf("%d notes were sent at once, want 1", len(peers.notes))
+		}
+		id := l.sharedID(AddrClient(clientNumber(0)))
+		if bytes.Contains(<-peers.notes, binary.BigEndian.AppendUint64(nil, id[1])) {
+			t.Error("the note has a hash without a key")
+		}
+		for c := range 10_000 {
+			l.Take(clientNumber(c), time.Now())
+		}
+		if time.Sleep(time.Second); len(peers.notes) > 100 {
+			t.Errorf("%d notes were sent in a second", len(peers.notes))
+		}
+		time.Sleep(time.Minute)
+		sent := len(peers.notes)
+		if time.Sleep(time.Minute); len(peers.notes) != sent || table.Cluster.sweep(0) {
+			t.Error("an idle agent sends notes or has records")
+		}
+	})
+}
+
+func FuzzReceive(f *testing.F) {
+	newAgent := func() *simAgent {
+		l := newTable(smallMemory).NewLimiter("", time.Second, 5)
+		l.table.Cluster.Share([]*Limiter{l})
+		return &simAgent{Limiter: l}
+	}
+	a, client := newAgent(), AddrClient(clientNumber(0))
+	for _, s := range []span{{0, 3}, {-maxAge + time.Hour, maxCount}, {0, maxCount}} {
+		f.Add(note{1, time.Second, []report{{a.sharedID(client), s, s}}}.encode(1, newIDCipher(a.Secret(1))))
+	}
+	f.Add(a.table.Save(start))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		a := newAgent()
+		_ = a.table.Cluster.Receive(b, a, start)
+		if q := a.Peek(client, start); q.Wait > maxWait {
+			t.Errorf("the client must wait for %v", q.Wait)
+		}
+		_ = a.table.Restore(b, start)
+	})
+}

@@ -1,0 +1,105 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/filter/access"
+	"backhand/proxy/internal/rate"
+)
+
+// CheckRateBy validates a [Rules.RateBy] value.
+func CheckRateBy(text string) error {
+	_, err := access.ParseRateKey(text)
+	return err
+}
+
+// compileRate returns the route's rate limit, and whether it has one with one of the sources.
+func (r *ruleInput) compileRate(sources ...access.KeySource) (filter.Filter, bool) {
+	key, err := access.ParseRateKey(r.RateBy)
+	if r.Rate.Requests <= 0 || !slices.Contains(sources, key.Source) {
+		return nil, false
+	}
+	if err != nil {
+		r.errs = append(r.errs, fmt.Errorf("rate_by is %q: %w", r.RateBy, err))
+	}
+	text := r.Rate.String() // the access digest of released versions has only this part
+	if key.Source != access.ByAddress {
+		text += ", by " + key.String()
+	}
+	if r.RateShared {
+		text += ", in the whole cluster"
+	}
+	return &access.Rate{Route: r.index, Text: text, Key: key, Headers: r.RateHeaders}, true
+}
+
+// newLimiters returns the limiters by route index. A limiter keeps its counts as long as its name,
+// rate and burst stay the same.
+func newLimiters(routes []*route, table *rate.Table) []*rate.Limiter {
+	scopes := map[string]int{}
+	for _, r := range routes {
+		if r.RateShared {
+			scopes[r.rateScope()]++
+		}
+	}
+	var shared []*rate.Limiter
+	limiters, seen := make([]*rate.Limiter, len(routes)), map[string]int{}
+	for i, r := range routes {
+		if r.Rate.Requests <= 0 {
+			continue
+		}
+		key, _ := access.ParseRateKey(r.RateBy) // validated by compileRate
+		name := "agent " + r.label
+		if r.RateShared {
+			if name = r.rateScope(); scopes[name] > 1 {
+				name += fmt.Sprint(slices.Sorted(slices.Values(r.Listen)))
+			}
+		}
+		name = fmt.Sprint(key, " ", r.Rate.interval(), r.Rate.burst(), " ", name)
+		seen[name]++ // routes that differ only in their condition have the same label
+		limiters[i] = table.NewLimiter(fmt.Sprint(seen[name], " ", name), r.Rate.interval(), r.Rate.burst())
+		if r.RateShared {
+			shared = append(shared, limiters[i])
+		}
+	}
+	table.Cluster.Share(shared)
+	return limiters
+}
+
+// rateScope describes the requests of a route in the same way on all agents. It omits the order of
+// routes and lists, and the route's name and ports, because they may differ between hosts.
+func (r *route) rateScope() string {
+	return fmt.Sprintf("cluster %q %q %q %q %q %q", slices.Sorted(slices.Values(r.hosts())), r.prefix,
+		slices.Sorted(slices.Values(r.files)), r.ownCondition, r.PathRegex, r.HostRegex)
+}
+
+// RatePeers carries the counts of rate limits with [Rules.RateShared] between agents.
+type RatePeers interface {
+	// SendingKey returns the number of the key for new notes.
+	SendingKey() uint8
+	// Secret returns a secret that all agents derive from a key. It returns nil if the key is
+	// unknown or notes are not authenticated; counts are then neither sent nor accepted.
+	Secret(key uint8) []byte
+	// Send passes a note of at most 1,000 bytes to [Handler.ReceiveRates] on the other agents, and
+	// returns the number of datagrams that it took. Notes may be lost, repeated or reordered.
+	Send(note []byte) (datagrams int)
+}
+
+// SendRates reports the counts of shared rate limits until ctx is done.
+func (h *Handler) SendRates(ctx context.Context, peers RatePeers) {
+	h.rates.Cluster.Run(ctx, peers, h.cfg.Now)
+}
+
+// ReceiveRates applies a note from another agent's [Handler.SendRates]. It does not retain it.
+func (h *Handler) ReceiveRates(note []byte, peers RatePeers) error {
+	return h.rates.Cluster.Receive(note, peers, h.cfg.Now())
+}
+
+// SaveRates returns the counts of the clients that are closest to their rate limits.
+func (h *Handler) SaveRates() []byte { return h.rates.Save(h.cfg.Now()) }
+
+// RestoreRates applies the result of [Handler.SaveRates] in another process. It must be called
+// before the handler gets requests or notes.
+func (h *Handler) RestoreRates(state []byte) error { return h.rates.Restore(state, h.cfg.Now()) }
