@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/channel"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
@@ -55,8 +52,6 @@ const (
 	// splitMessage is the channel message type with a splitQuery.
 	splitMessage = "split"
 
-	maxConcurrentSplitCalls = 64
-	splitCallTimeout        = 3 * time.Second
 	// splitCheckWait is how long a change waits for all agents once one has confirmed its route.
 	splitCheckWait = 500 * time.Millisecond
 )
@@ -237,29 +232,18 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 // isEnough, which may be nil, holds for a response, the others have until splitCheckWait.
 func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
 	a, soon := s.agent, time.Now().Add(splitCheckWait)
-	ctx, cancel := context.WithTimeout(ctx, splitCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
-	peers := a.gossip.Matching(isCallable)
-	slices.SortFunc(peers, func(a, b *node.Node) int { return cmp.Compare(b.Stats.Dispatched, a.Stats.Dispatched) })
 	own := splitResponse{node: &node.Node{ID: a.state.id, Name: a.config.Load().Node.Name}}
 	own.splitAnswer, own.err = s.answer(q)
-	results, queue := make(chan splitResponse, 1+len(peers)), make(chan *node.Node, len(peers))
-	results <- own
-	for _, n := range peers {
-		queue <- n
-	}
-	close(queue)
-	for range min(len(peers), maxConcurrentSplitCalls) {
-		go func() {
-			for n := range queue {
-				results <- s.ask(ctx, n, q)
-			}
-		}()
-	}
 	var all []splitResponse
 	var entries []replicated.Record
-	for range 1 + len(peers) {
-		r := <-results
+	results := askPeers(a, func(n *node.Node) splitResponse {
+		r := splitResponse{node: n}
+		r.err = a.sendTableCommand(ctx, n, splitMessage, q, &r.splitAnswer)
+		return r
+	})
+	for r, ok := own, true; ok; r, ok = <-results {
 		if isEnough != nil && isEnough(r) {
 			isEnough = nil
 			defer time.AfterFunc(time.Until(soon), cancel).Stop()
@@ -269,33 +253,4 @@ func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func
 	_ = s.table.Merge(entries...) // the reports show the agents that still differ
 	slices.SortStableFunc(all, func(a, b splitResponse) int { return strings.Compare(a.node.Name, b.node.Name) })
 	return all
-}
-
-// ask calls a peer. It calls a silent one too, because only its beats may be lost.
-func (s *splitOverrides) ask(ctx context.Context, n *node.Node, q splitQuery) splitResponse {
-	r := splitResponse{node: n}
-	isSilent := !isAlive(s.agent.snapshot.Load(), n, time.Now())
-	if isSilent {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, splitCheckWait)
-		defer cancel()
-	}
-	for tries := 1; ; tries++ { // the peer may be restarting or upgrading
-		r.err = s.agent.channel.Call(ctx, n, splitMessage, q, &r.splitAnswer)
-		if r.err == nil || errors.Is(r.err, channel.ErrNoKeys) || tries == 3 || !component.Sleep(ctx, splitRetryInterval) {
-			break
-		}
-	}
-	switch {
-	case r.err == nil:
-	case errors.Is(r.err, channel.ErrNoKeys):
-		r.err = errors.New("keys are not enforced, so run the command on that host too")
-	case n.State == node.Leaving:
-		r.err = errors.New("stopped; it catches up when it returns")
-	case isSilent:
-		r.err = errors.New("silent; it catches up when it returns")
-	case strings.HasSuffix(r.err.Error(), ": upgrade it"): // an unknown message type
-		r.err = errors.New("its version of backhand is too old for splits: upgrade it")
-	}
-	return r
 }

@@ -2,12 +2,9 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,18 +20,9 @@ import (
 const (
 	findingSplit = "split"
 
-	splitsFile        = "splits" // in state_dir
+	splitsFile        = "splits" // in state_dir, and the channel message type of the table
 	splitsTableID     = 1
-	splitsSyncMessage = "splits" // channel message type with a replicated.Message
-	maxSplitOverrides = 4096     // routes, including those that were reset
-
-	// A starting load balancer asks a few peers at a time for their overrides.
-	splitCatchUpPeers   = 4
-	splitCatchUpTimeout = time.Second
-	splitRetryInterval  = 100 * time.Millisecond
-
-	// splitSyncGrace is how long exchanges must fail before that is a finding.
-	splitSyncGrace = 10 * time.Second
+	maxSplitOverrides = 4096 // routes
 )
 
 // splitOverrides is the component that holds the shares set by 'backhand split'. Every agent stores
@@ -43,63 +31,21 @@ const (
 type splitOverrides struct {
 	component.Base
 	agent   *Agent
-	table   *replicated.Table
+	table   *sharedTable
 	byRoute atomic.Pointer[map[string]*proxy.SplitOverride]
-	failure atomic.Pointer[splitSyncFailure] // nil after a successful exchange
-}
-
-// splitSyncFailure describes a series of failed exchanges.
-type splitSyncFailure struct {
-	first, last time.Time
-	peer        string
-	err         error
 }
 
 // initSplits loads the overrides and registers the handlers for other agents.
 func (a *Agent) initSplits() {
 	s := &splitOverrides{agent: a}
-	s.table = replicated.New(replicated.Config{
-		ID: splitsTableID, Self: a.state.id, MaxEntries: maxSplitOverrides,
-		BeginChange: func() (func(), error) {
-			if !a.upgradeMu.TryRLock() {
-				return nil, errUpgrading // the new process would miss the change
-			}
-			return a.upgradeMu.RUnlock, nil
-		},
-		Save: func(text string) { a.state.save(splitsFile, text) }, Changed: s.applyChanges,
-		Tell: func(note []byte) {
-			if a.channel.Enabled() {
-				_ = a.gossip.Tell(note) // gossip reports send errors as a finding
-			}
-		},
-		Call: s.callPeer,
+	s.table = a.openSharedTable(splitsFile, replicated.Config{
+		ID: splitsTableID, MaxEntries: maxSplitOverrides, Changed: s.applyChanges,
 	})
-	a.state.mu.Lock()
-	readState(a.state, splitsFile, func(text string) (struct{}, error) { return struct{}{}, s.table.Load(text) }, a.log)
-	a.state.mu.Unlock()
 	s.publish()
-	anyNode := func(*node.Node) error { return nil }
-	channel.Handle(a.channel, splitsSyncMessage, anyNode,
-		func(_ *node.Node, m replicated.Message) (replicated.Message, error) { return s.table.Serve(m) })
-	channel.Handle(a.channel, splitMessage, anyNode,
+	channel.Handle(a.channel, splitMessage, allowAnyNode,
 		func(_ *node.Node, q splitQuery) (splitAnswer, error) { return s.answer(q) })
 	a.splits = s
 }
-
-// errNotCallable is the result of an exchange with a node that has to call this one instead.
-var errNotCallable = errors.New("the node cannot be called")
-
-func (s *splitOverrides) callPeer(ctx context.Context, id node.ID, m replicated.Message) (response replicated.Message, err error) {
-	n := s.agent.nodeByID(id)
-	if n == nil || !isCallable(n) {
-		return response, errNotCallable
-	}
-	err = s.agent.channel.Call(ctx, n, splitsSyncMessage, m, &response)
-	return response, err
-}
-
-// isCallable reports whether an agent listens on the node's address.
-func isCallable(n *node.Node) bool { return !n.Direct && !n.Untrusted }
 
 // override implements proxy.Site.SplitOverride.
 func (s *splitOverrides) override(route string) *proxy.SplitOverride {
@@ -185,7 +131,7 @@ func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, err
 		if old != nil {
 			s.reportMaskedChanges(old, cfg)
 		} else if s.agent.handover == nil && len(splitRoutes(cfg)) > 0 {
-			s.catchUp(s.agent.runCtx)
+			s.table.catchUp(s.agent.runCtx)
 		}
 	}}, nil
 }
@@ -204,48 +150,7 @@ func (s *splitOverrides) reportMaskedChanges(old, cfg *config.Config) {
 	}
 }
 
-// catchUp fetches the overrides before the first client is accepted, so that a load balancer that
-// was away sends no request to a farm that has been switched off meanwhile.
-func (s *splitOverrides) catchUp(ctx context.Context) {
-	a := s.agent
-	ctx, cancel := context.WithTimeout(ctx, splitCatchUpTimeout)
-	defer cancel()
-	for a.channel.Enabled() {
-		snap, now := a.snapshot.Load(), time.Now()
-		peers := a.gossip.Matching(func(n *node.Node) bool { return isCallable(n) && isAlive(snap, n, now) })
-		rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
-		var wg sync.WaitGroup
-		var isDone atomic.Bool
-		for _, n := range peers[:min(len(peers), splitCatchUpPeers)] {
-			wg.Go(func() {
-				if s.table.Sync(ctx, n.ID) == nil {
-					isDone.Store(true)
-				}
-			})
-		}
-		if wg.Wait(); len(peers) == 0 || isDone.Load() || !component.Sleep(ctx, splitRetryInterval) {
-			return
-		}
-	}
-}
-
-func (s *splitOverrides) Run(ctx context.Context) { s.table.Run(ctx, s.recordExchange) }
-
-func (s *splitOverrides) recordExchange(peer node.ID, err error) {
-	switch now, old := time.Now(), s.failure.Load(); {
-	case err == nil:
-		s.failure.Store(nil)
-	case !errors.Is(err, errNotCallable):
-		f := &splitSyncFailure{first: now, last: now, peer: peer.Short(), err: err}
-		if n := s.agent.nodeByID(peer); n != nil {
-			f.peer = n.Name
-		}
-		if old != nil && now.Sub(old.last) < splitSyncGrace {
-			f.first = old.first
-		}
-		s.failure.Store(f)
-	}
-}
+func (s *splitOverrides) Run(ctx context.Context) { s.table.replicate(ctx) }
 
 // AddStatus reports the overrides that this load balancer cannot apply or may have missed.
 func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
@@ -258,12 +163,11 @@ func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
 				"add the farm to route.split and reload, or run backhand split --reset"))
 		}
 	}
-	f := s.failure.Load()
-	if len(routes) > 0 && f != nil && f.last.Sub(f.first) >= splitSyncGrace && now.Sub(f.last) < splitSyncGrace {
+	if f := s.table.lastingFailure(now); f != nil && len(routes) > 0 {
 		info.Findings = append(info.Findings, component.NewFinding(findingSplit,
 			fmt.Sprintf("%s has other shares from backhand split, and they cannot be exchanged: %v",
 				f.peer, f.err),
-			"enforce keys on both hosts, and let them connect to each other's node.address", f.first))
+			tableSyncRemedy, f.first))
 	}
 }
 

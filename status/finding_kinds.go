@@ -52,6 +52,11 @@ var findingKinds = []findingKind{
 		fix:     "Fix the server or script. See [HTTP compliance](http.md).",
 	},
 	{
+		name:    "ban",
+		meaning: "The table of bans is full, or cannot be exchanged with another agent.",
+		fix:     "Follow the remedy in the finding. See [bans](bans.md).",
+	},
+	{
 		name:    "buffer",
 		meaning: "Bodies could not be buffered in the last 10 minutes.",
 		fix:     "Raise `proxy.buffer_total`, or make `proxy.buffer_dir` writable.",

@@ -35,11 +35,11 @@ type Info struct {
 
 	Faults []FaultCount // malformed responses from members; see [Metrics.Faults]
 
-	Requests uint64 // completed since the agent started
-	LogLost  uint64 // access log lines that could not be written
-
+	Requests  uint64 // completed since the agent started
+	LogLost   uint64 // access log lines that could not be written
 	SpansLost uint64 // trace spans that could not be exported
 	Held      int    // requests that are waiting for a usable member
+	Bans      int    // banned addresses and networks
 	Beats     Beats
 
 	Listeners []Listener // names must be unique

@@ -32,6 +32,7 @@ type clusterCollector struct {
 	physicals *physicalMetrics
 	mirrors   *mirrorMetrics
 	splits    *splitMetrics
+	bans      *prometheus.Desc
 	alerting  *alertingMetrics
 }
 
@@ -128,6 +129,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 			"Access log lines that could not be written."),
 		spansLost: d("backhand_trace_spans_lost_total",
 			"Trace spans that were dropped, or that the collector did not accept."),
+		bans: d("backhand_bans", "Banned addresses and networks that this agent enforces."),
 		held: d("backhand_held_requests",
 			"Requests that are waiting for a usable member on a route with hold."),
 		connsOpen: d("backhand_connections",
@@ -154,7 +156,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 	return append([]*prometheus.Desc{
 		c.peerAge, c.beatLateness, c.nodes, c.memberUp, c.candidate, c.outstanding, c.inFlight, c.memberRequests, c.memberFailures, c.memberRefusals, c.latency, c.seriesOmitted,
 		c.loadHighWater, c.beatsSent, c.beatsReceived, c.beatsRejected, c.ready, c.warnings, c.unauthenticated, c.snapshotAge, c.buildInfo,
-		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
+		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.bans, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
 	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs)...)
@@ -277,6 +279,7 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 	e.counter(c.logLinesLost, info.LogLost)
 	e.counter(c.spansLost, info.SpansLost)
 	e.gauge(c.held, float64(info.Held))
+	e.gauge(c.bans, float64(info.Bans))
 	e.gauge(c.buildInfo, 1, sanitize(info.Version), sanitize(info.Build), runtime.Version())
 }
 

@@ -78,6 +78,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.clusterSummary())
 	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, formatSeconds(v.Agent.Uptime),
 		formatCount(v.Requests), formatCount(v.Beats.Sent), formatCount(v.Beats.Received), v.Beats.rejectedText())
+	if v.Bans > 0 {
+		line("bans: %d; see backhand ban --list", v.Bans)
+	}
 	if v.Note != "" {
 		line("note: %s", v.Note)
 	}

@@ -25,6 +25,7 @@ type View struct {
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 
+	Bans      int     `json:"bans,omitempty"` // banned addresses and networks
 	Requests  uint64  `json:"requests"`
 	Beats     Beats   `json:"beats"`
 	HighWater float64 `json:"load_high_water"` // load average that counts as full
@@ -128,6 +129,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		}
 		v.Routes = append(v.Routes, rv)
 	}
+	v.Bans = info.Bans
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()
 		cs.fillView(&v)

@@ -33,7 +33,8 @@ type Node struct {
 	// Identity verifies other agents that use TLS. They are dialed by IP address, so their
 	// certificates must all contain ServerName or, without it, each agent's own address.
 	Identity Identity
-	// Obey lists the commands accepted from other nodes: "drain", "undrain". Default: none.
+	// Obey lists the commands accepted from other nodes: "drain", "undrain", "ban", "unban". The
+	// last two take effect only together. Default: none.
 	Obey []string
 	// AnnounceOnly makes 'backhand run' behave like 'backhand announce': the agent proxies nothing,
 	// and Address is the web server's own address. Default: false.
@@ -81,10 +82,10 @@ func (p *parser) readNode(s *section) {
 
 func (p *parser) readObey(s *section) {
 	for _, it := range s.Strings("obey", `"drain", "undrain"`) {
-		if word := strings.ToLower(it.Text); word == "drain" || word == "undrain" {
+		if word := strings.ToLower(it.Text); slices.Contains([]string{"drain", "undrain", "ban", "unban"}, word) {
 			p.cfg.Node.Obey = append(p.cfg.Node.Obey, word)
 		} else {
-			p.Wrong(it.Line, `node.obey has %q: use ["drain", "undrain"], or one of the two`, it.Text)
+			p.Wrong(it.Line, `node.obey has %q: choose among "drain", "undrain", "ban" and "unban"`, it.Text)
 		}
 	}
 	switch {
@@ -95,6 +96,9 @@ func (p *parser) readObey(s *section) {
 	case !p.gossipTable.Has("keys"):
 		p.Odd(s.LineOf("obey"), "node.obey has no effect without keys to authenticate commands: "+
 			"set gossip.keys on all hosts")
+	case slices.Contains(p.cfg.Node.Obey, "ban") != slices.Contains(p.cfg.Node.Obey, "unban"):
+		p.Odd(s.LineOf("obey"), `node.obey has only one of "ban" and "unban", so this host ignores `+
+			"the bans of other hosts: list both")
 	}
 }
 

@@ -34,6 +34,8 @@ func commandGroups() []commandGroup {
 			deployCommand(),
 			forgetCommand(),
 			splitCommand(),
+			banCommand(),
+			unbanCommand(),
 			reloadCommand(),
 			upgradeCommand(),
 			mirrorCommand(),

@@ -91,6 +91,7 @@ func (c *soakCluster) writeConfig(h *installed) {
 		text += fmt.Sprintf("[[route]]\n%s\nresponse_headers = { X-Generation = \"%d\" }\n", route, c.generation)
 	}
 	h.write(text + c.config)
+	h.obeyBans()
 }
 
 // round runs the load for at least d. Meanwhile it reloads each agent, or upgrades it.
@@ -104,6 +105,8 @@ func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 	pause := d / time.Duration(len(c.agents)+1)
 	for _, h := range c.agents {
 		time.Sleep(pause)
+		h.do("unban", "203.0.113.0/24") // the previous agent's ban
+		h.do("ban", "203.0.113.0/24", "--for", "1m")
 		if c.writeConfig(h); upgrade {
 			replaced = append(replaced, h.upgrade().OldPID)
 		} else {

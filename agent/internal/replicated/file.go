@@ -3,6 +3,7 @@ package replicated
 import (
 	"encoding/json"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -15,9 +16,9 @@ type file struct {
 	Records []Record `json:"entries"`
 }
 
-func formatFile(entries map[string]Entry, now time.Time) string {
-	f := file{Format: fileFormat, Saved: now.UnixMilli()}
-	for _, e := range entries {
+func formatFile(c *contents, now time.Time) string {
+	f := file{Format: fileFormat, Saved: now.UnixMilli(), Records: make([]Record, 0, c.size)}
+	for e := range c.all {
 		f.Records = append(f.Records, e.Record(now))
 	}
 	text, _ := json.Marshal(f) // strings and integers cannot fail
@@ -34,11 +35,54 @@ func (t *Table) Load(text string) error {
 	if f.Format != fileFormat {
 		return fmt.Errorf("the format is %d, want %d", f.Format, fileFormat)
 	}
-	now, entries := time.Now(), map[string]Entry{}
-	saved := now.Add(-max(now.Sub(time.UnixMilli(f.Saved)), 0))
-	if _, err := t.mergeInto(entries, f.Records, saved, now); err != nil {
+	d := newDraft(&contents{}, time.Now())
+	saved := d.now.Add(-max(d.now.Sub(time.UnixMilli(f.Saved)), 0))
+	if err := t.mergeInto(d, f.Records, saved); err != nil {
 		return err
 	}
-	t.current.Store(newContents(entries))
+	t.publish(d)
 	return nil
+}
+
+// bytesPerSaveInterval bounds the average rate of writes; see Config.SaveInterval.
+const bytesPerSaveInterval = 256 << 10
+
+// saver combines the saves of changes that follow each other closely.
+type saver struct {
+	mu      sync.Mutex
+	next    time.Time   // the earliest time of the next save
+	pending *time.Timer // nil if all changes are saved
+}
+
+// requestSave saves the table now, or as soon as Config.SaveInterval allows.
+func (t *Table) requestSave() {
+	s := &t.saver
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch wait := time.Until(s.next); {
+	case s.pending != nil:
+	case wait > 0:
+		s.pending = time.AfterFunc(wait, t.Flush)
+	default:
+		t.save()
+	}
+}
+
+// Flush saves the changes that Config.SaveInterval has delayed.
+func (t *Table) Flush() {
+	s := &t.saver
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending != nil {
+		s.pending.Stop()
+		s.pending = nil
+		t.save()
+	}
+}
+
+// save requires saver.mu.
+func (t *Table) save() {
+	text := formatFile(t.current.Load(), time.Now())
+	t.cfg.Save(text)
+	t.saver.next = time.Now().Add(t.cfg.SaveInterval * time.Duration(1+len(text)/bytesPerSaveInterval))
 }

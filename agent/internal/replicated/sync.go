@@ -16,8 +16,11 @@ const (
 	// noteInterval is the mean time between notes. An agent skips its note if another one has just
 	// sent the same digest, so a cluster that agrees sends a few per second, whatever its size.
 	noteInterval = 500 * time.Millisecond
-	// syncPause limits the exchanges that notes can cause.
-	syncPause = 200 * time.Millisecond
+	// notePause limits the notes that a burst of changes causes.
+	notePause = 200 * time.Millisecond
+	// syncPause and pausePerRecord limit the exchanges that notes can cause, and their volume.
+	syncPause      = 200 * time.Millisecond
+	pausePerRecord = 200 * time.Microsecond
 	// syncTimeout limits how long an unresponsive agent delays the exchanges with others.
 	syncTimeout = 3 * time.Second
 )
@@ -51,6 +54,7 @@ func (t *Table) Hear(from node.ID, note []byte) error {
 	case binary.BigEndian.Uint64(note[tableIDOffset+1:]) == t.current.Load().digest:
 		t.isAnnounced.Store(true)
 	default:
+		t.isContested.Store(true)
 		select {
 		case t.differing <- from:
 		default: // that node repeats its note
@@ -63,6 +67,7 @@ func (t *Table) Hear(from node.ID, note []byte) error {
 type Message struct {
 	Buckets *[numBuckets]uint64 `json:"buckets,omitempty"` // in a request, asks for differences
 	Records []Record            `json:"entries,omitempty"`
+	More    bool                `json:"more,omitempty"` // further differences did not fit
 }
 
 // Serve responds to a message from an authenticated agent.
@@ -71,25 +76,34 @@ func (t *Table) Serve(m Message) (Message, error) {
 		return Message{}, err
 	}
 	c := t.current.Load()
-	return Message{Buckets: &c.buckets, Records: c.differingRecords(m.Buckets, time.Now())}, nil
+	records, more := c.differingRecords(m.Buckets, nil)
+	return Message{Buckets: &c.buckets, Records: records, More: more}, nil
 }
 
 // Sync fetches the newer entries of another agent, and then sends it those that it lacks. The
-// second step serves agents that cannot be called.
-func (t *Table) Sync(ctx context.Context, peer node.ID) error {
+// second step serves agents that cannot be called. If more is set, the other agent's entries did
+// not fit into one message.
+func (t *Table) Sync(ctx context.Context, peer node.ID) (more bool, err error) {
+	_, more, err = t.exchange(ctx, peer)
+	return more, err
+}
+
+// exchange implements Sync, and also returns the number of records in both directions.
+func (t *Table) exchange(ctx context.Context, peer node.ID) (numRecords int, more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	theirs, err := t.cfg.Call(ctx, peer, Message{Buckets: &t.current.Load().buckets})
 	if err != nil {
-		return err
+		return 0, false, err
 	}
 	if err := t.Merge(theirs.Records...); err != nil || theirs.Buckets == nil {
-		return err
+		return len(theirs.Records), false, err
 	}
-	if records := t.current.Load().differingRecords(theirs.Buckets, time.Now()); len(records) > 0 {
+	records, _ := t.current.Load().differingRecords(theirs.Buckets, theirs.Records)
+	if len(records) > 0 {
 		_, err = t.cfg.Call(ctx, peer, Message{Records: records})
 	}
-	return err
+	return len(theirs.Records) + len(records), theirs.More, err
 }
 
 // Run sends notes, drops expired entries and exchanges entries until ctx is done. It passes the
@@ -103,12 +117,17 @@ func (t *Table) Run(ctx context.Context, report func(peer node.ID, err error)) {
 		case <-ctx.Done():
 			return
 		case peer := <-t.differing:
-			report(peer, t.Sync(ctx, peer))
+			numRecords, _, err := t.exchange(ctx, peer)
+			report(peer, err)
+			sleep(ctx, syncPause+time.Duration(numRecords)*pausePerRecord)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(syncPause):
-		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
 	}
 }
 
@@ -119,11 +138,14 @@ func (t *Table) sendNotes(ctx context.Context) {
 			return
 		case <-t.announce:
 			t.isAnnounced.Store(false)
-		case <-time.After(noteInterval/2 + rand.N(noteInterval)):
+		case <-time.After(noteInterval/2 - notePause + rand.N(noteInterval)):
 		}
 		t.dropExpired(time.Now())
-		if !t.isAnnounced.Swap(false) && len(t.current.Load().entries) > 0 {
+		// An empty table responds to a note, because it may be unable to call the sender.
+		isContested := t.isContested.Swap(false)
+		if !t.isAnnounced.Swap(false) && (t.current.Load().size > 0 || isContested) {
 			t.cfg.Tell(t.appendNote(nil))
 		}
+		sleep(ctx, notePause)
 	}
 }

@@ -5,15 +5,14 @@
 //
 // Agents broadcast a digest of the table in a note. An agent whose own digest differs exchanges the
 // differing entries with the sender over the channel. Notes are thus only hints: entries always
-// travel authenticated, and a lost note delays them until the next one. An empty table sends
-// nothing.
+// travel authenticated, and a lost note delays them until the next one. If all tables are empty,
+// nothing is sent.
 package replicated
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -23,17 +22,23 @@ import (
 	"backhand/gossip/node"
 )
 
-// Config configures a [Table]. All fields are required.
+// Config configures a [Table]. All functions are required.
 type Config struct {
 	ID   uint8 // distinguishes the tables in notes
 	Self node.ID
-	// MaxEntries limits the keys, including deleted ones. Twice as many are accepted from other
-	// agents, so that two sides of a partition can merge.
+	// MaxEntries limits the keys that are set. Twice as many are accepted from other agents, so that
+	// two sides of a partition can merge. That also limits all entries: beyond it, the oldest
+	// deletions are forgotten.
 	MaxEntries int
+	// MaxEntrySize, unless it is 0, limits the bytes of an entry's key, value and author together.
+	MaxEntrySize int
+	// SaveInterval is the minimum time between two calls of Save, and is multiplied for each 256 KiB
+	// of text. If it is not 0, the owner must call [Table.Flush] before it exits.
+	SaveInterval time.Duration
 
 	// BeginChange is called before each change, and end after it. An error prevents the change.
 	BeginChange func() (end func(), err error)
-	// Save stores the text for [Table.Load] after each change.
+	// Save stores the text for [Table.Load] after changes.
 	Save func(text string)
 	// Changed is called with the new entries after each change, but not when entries expire. Calls
 	// are serialized. It may read the table.
@@ -50,10 +55,12 @@ type Table struct {
 	cfg      Config
 	changeMu sync.Mutex
 	current  atomic.Pointer[contents]
+	saver    saver
 
 	announce    chan struct{} // requests a note
 	differing   chan node.ID  // a node whose digest differs
 	isAnnounced atomic.Bool   // another node has sent our digest since the last tick
+	isContested atomic.Bool   // another node has sent another digest since the last tick
 }
 
 // ErrFull means that a table has reached Config.MaxEntries.
@@ -62,19 +69,19 @@ var ErrFull = errors.New("the table is full")
 // New returns an empty table.
 func New(cfg Config) *Table {
 	t := &Table{cfg: cfg, announce: make(chan struct{}, 1), differing: make(chan node.ID, 1)}
-	t.current.Store(newContents(map[string]Entry{}))
+	t.current.Store(&contents{})
 	return t
 }
 
 // Get returns the entry of a key, which may be deleted or expired; see [Entry.IsSet].
-func (t *Table) Get(key string) (Entry, bool) {
-	e, ok := t.current.Load().entries[key]
-	return e, ok
-}
+func (t *Table) Get(key string) (Entry, bool) { return t.current.Load().get(key) }
+
+// All yields the entries in any order, including deleted and expired ones.
+func (t *Table) All(yield func(Entry) bool) { t.current.Load().all(yield) }
 
 // List returns the entries that are set, sorted by key.
 func (t *Table) List(now time.Time) (all []Entry) {
-	for _, e := range t.current.Load().entries {
+	for e := range t.All {
 		if e.IsSet(now) {
 			all = append(all, e)
 		}
@@ -87,24 +94,22 @@ func (t *Table) List(now time.Time) (all []Entry) {
 // key. A deletion is kept for that time or as long as the values that it replaces, whichever is
 // longer.
 func (t *Table) Set(key, value, by string, lifetime time.Duration) (e Entry, err error) {
-	err = t.change(func(entries map[string]Entry, now time.Time) ([]Entry, error) {
-		old, exists := entries[key]
-		if !exists && len(entries) >= t.cfg.MaxEntries {
-			return nil, fmt.Errorf("%w: it has %d entries", ErrFull, len(entries))
-		}
+	err = t.change(func(d *draft) error {
+		old, _ := d.get(key)
 		e = Entry{Key: key, Value: value, By: by}
-		e.Version = Version{max(old.Version.Counter+1, uint64(max(now.UnixMilli(), 0))), t.cfg.Self}
+		e.Version = Version{max(old.Version.Counter+1, uint64(max(d.now.UnixMilli(), 0))), t.cfg.Self}
 		if lifetime != 0 {
-			e.Expires = now.Add(lifetime)
+			e.Expires = d.now.Add(lifetime)
 		}
-		if e.keepUntil = e.Expires; exists {
-			e.keepUntil = laterDeadline(e.keepUntil, old.keepUntil)
+		e.keepUntil = e.Expires
+		if _, err := t.parse(e.Record(d.now), d.now); err != nil {
+			return err
 		}
-		if _, err := e.Record(now).parse(now); err != nil {
-			return nil, err
+		if !d.fits(e, t.cfg.MaxEntries) {
+			return fmt.Errorf("%w: it has %d entries", ErrFull, d.numSet)
 		}
-		entries[key] = e
-		return []Entry{e}, nil
+		e = d.put(e)
+		return nil
 	})
 	if err == nil {
 		select {
@@ -121,33 +126,43 @@ func (t *Table) Merge(records ...Record) error {
 	if len(records) == 0 {
 		return nil
 	}
-	return t.change(func(entries map[string]Entry, now time.Time) ([]Entry, error) {
-		return t.mergeInto(entries, records, now, now)
-	})
+	return t.change(func(d *draft) error { return t.mergeInto(d, records, d.now) })
 }
 
-func (t *Table) mergeInto(entries map[string]Entry, records []Record, made, now time.Time) (changed []Entry, lastErr error) {
+// Clear removes all entries without a trace, so it suits only a table that is not shared.
+func (t *Table) Clear() {
+	t.changeMu.Lock()
+	defer t.changeMu.Unlock()
+	if t.current.Swap(&contents{}).size > 0 {
+		t.requestSave()
+	}
+}
+
+func (t *Table) parse(r Record, made time.Time) (Entry, error) {
+	if limit := t.cfg.MaxEntrySize; limit > 0 && len(r.Key)+len(r.Value)+len(r.By) > limit {
+		return Entry{}, fmt.Errorf("the entry is longer than %d bytes", limit)
+	}
+	return r.parse(made)
+}
+
+func (t *Table) mergeInto(d *draft, records []Record, made time.Time) (lastErr error) {
 	for _, r := range records {
-		e, err := r.parse(made)
-		switch old, exists := entries[e.Key]; {
+		e, err := t.parse(r, made)
+		switch old, exists := d.get(e.Key); {
 		case err != nil:
 			lastErr = fmt.Errorf("invalid entry: %w", err)
-			continue
-		case exists && e.Version.Compare(old.Version) <= 0, !exists && hasPassed(e.keepUntil, now):
-			continue
-		case exists:
-			e.keepUntil = laterDeadline(e.keepUntil, old.keepUntil)
-		case len(entries) >= 2*t.cfg.MaxEntries:
+		case exists && e.Version.Compare(old.Version) <= 0, !exists && hasPassed(e.keepUntil, d.now):
+		case !d.fits(e, 2*t.cfg.MaxEntries):
 			lastErr = ErrFull
-			continue
+		default:
+			d.put(e)
 		}
-		entries[e.Key], changed = e, append(changed, e)
 	}
-	return changed, lastErr
+	return lastErr
 }
 
 // change lets edit modify a copy of the entries that are still kept, and publishes the result.
-func (t *Table) change(edit func(entries map[string]Entry, now time.Time) ([]Entry, error)) error {
+func (t *Table) change(edit func(*draft) error) error {
 	end, err := t.cfg.BeginChange()
 	if err != nil {
 		return err
@@ -155,24 +170,24 @@ func (t *Table) change(edit func(entries map[string]Entry, now time.Time) ([]Ent
 	defer end()
 	t.changeMu.Lock()
 	defer t.changeMu.Unlock()
-	now, old := time.Now(), t.current.Load()
-	entries := maps.Clone(old.entries)
-	maps.DeleteFunc(entries, func(_ string, e Entry) bool { return hasPassed(e.keepUntil, now) })
-	changed, err := edit(entries, now)
-	if len(changed) > 0 || len(entries) != len(old.entries) {
-		t.current.Store(newContents(entries))
-	}
-	if len(changed) > 0 {
-		t.cfg.Changed(changed)
-		t.cfg.Save(formatFile(entries, now))
+	d := newDraft(t.current.Load(), time.Now())
+	err = edit(d)
+	t.publish(d)
+	if len(d.changed) > 0 {
+		t.cfg.Changed(d.changed)
+		t.requestSave()
 	}
 	return err
+}
+
+func (t *Table) publish(d *draft) {
+	d.trim(2 * t.cfg.MaxEntries)
+	t.current.Store(new(d.contents))
 }
 
 // dropExpired removes the entries that need not be kept any longer.
 func (t *Table) dropExpired(now time.Time) {
 	if hasPassed(t.current.Load().nextDrop, now) {
-		// After an error, the next call tries again.
-		_ = t.change(func(map[string]Entry, time.Time) ([]Entry, error) { return nil, nil })
+		_ = t.change(func(*draft) error { return nil }) // after an error, the next call tries again
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -229,6 +230,66 @@ func TestLargeTable(t *testing.T) {
 	})
 }
 
+func TestUncallableHostReachesEmptyTable(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		c.locked(func() { c.hosts[1].isUncallable = true })
+		c.set(1, "a", 0)
+		c.wantAfter(5*time.Second, "a")
+	})
+}
+
+func TestDeletionsDoNotFillTable(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		for _, h := range c.hosts {
+			h.changeMu.Lock()
+			h.cfg.MaxEntries = 5
+			h.changeMu.Unlock()
+		}
+		for i := range 50 {
+			h, key := c.hosts[i%2], fmt.Sprint(i)
+			_, setErr := h.Set(key, "a", "", 0)
+			if _, err := h.Set(key, "", "", 0); err != nil || setErr != nil {
+				t.Fatal(i, setErr, err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		c.wantAfter(5*time.Second, "")
+		c.locked(func() { c.calls = 0 })
+		c.wantAfter(5*time.Second, "")
+		for _, h := range c.hosts {
+			if _, hasNewest := h.Get("49"); !hasNewest || h.current.Load().size != 10 || c.calls > 0 {
+				t.Errorf("%d entries, newest kept: %v, %d calls", h.current.Load().size, hasNewest, c.calls)
+			}
+		}
+	})
+}
+
+func TestBurstIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var notes, written atomic.Int64
+		var saved atomic.Pointer[string]
+		cfg := standaloneConfig(10_000)
+		cfg.SaveInterval, cfg.Tell = time.Second, func([]byte) { notes.Add(1) }
+		cfg.Save = func(text string) { written.Add(int64(len(text))); saved.Store(&text) }
+		table := New(cfg)
+		go table.Run(t.Context(), nil)
+		for i := range 10_000 { // in 10 s
+			if _, err := table.Set(fmt.Sprint(i), "too many logins", "root@www1", time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if notes.Load() > 51 || written.Load() > 10*bytesPerSaveInterval+2<<20 {
+			t.Errorf("%d notes, and %d bytes written", notes.Load(), written.Load())
+		}
+		time.Sleep(10 * time.Second)
+		loaded := New(cfg)
+		if err := loaded.Load(*saved.Load()); err != nil || loaded.current.Load().digest != table.current.Load().digest {
+			t.Errorf("the file has %d entries; error %v", loaded.current.Load().size, err)
+		}
+	})
+}
+
 func TestMergeIsBounded(t *testing.T) {
 	table := New(standaloneConfig(1))
 	record := func(key string) Record { return Record{Key: key, Value: "v", Counter: 1, Node: node.ID{2}.String()} }
@@ -284,9 +345,9 @@ func FuzzTable(f *testing.F) {
 		if json.Unmarshal(input, &m) == nil {
 			_, _ = table.Serve(m)
 		}
-		entries := table.current.Load().entries
-		if err := New(standaloneConfig(2)).Load(formatFile(entries, time.Now())); err != nil || len(entries) > 4 {
-			t.Errorf("%d entries, which load with error %v", len(entries), err)
+		entries := table.current.Load()
+		if err := New(standaloneConfig(2)).Load(formatFile(entries, time.Now())); err != nil || entries.size > 4 {
+			t.Errorf("%d entries, which load with error %v", entries.size, err)
 		}
 	})
 }

@@ -34,6 +34,7 @@ func requirements() []requirement {
 		{"java", requireProgram("javac"), "default-jdk-headless"},
 		{"keepalived", requireProgram("keepalived"), "keepalived"},
 		{"dnsmasq", requireProgram("dnsmasq"), "dnsmasq-base"},
+		{"fail2ban", requireProgram("fail2ban-server"), "fail2ban"},
 		{"lintian", requireProgram("lintian"), "lintian"},
 		{"logrotate", requireProgram("logrotate"), "logrotate"},
 		{"rpmbuild", requireProgram("rpmbuild"), "rpm"},

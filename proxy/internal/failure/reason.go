@@ -70,6 +70,7 @@ const (
 	ListenerForAgentsOnly
 	ForwardAuthRejected
 	ServiceFailed
+	ClientBanned
 	numReasons
 )
 
@@ -103,6 +104,7 @@ var responses = [numReasons]struct {
 		"has no host."},
 	ClientNotAllowed: {"allow", http.StatusForbidden, "Access from this address is not allowed."},
 	ClientDenied:     {"deny", http.StatusForbidden, "Access from this address is denied."},
+	ClientBanned:     {"ban", http.StatusForbidden, "This address is banned."},
 	ListenerForAgentsOnly: {
 		"clients", http.StatusForbidden,
 		"This port accepts requests only from the load balancers (listen.clients).",

@@ -53,7 +53,7 @@ announce_only = true
 address = {{with .Trial}}{{toml .HTTP}}{{else}}{{toml .Address}}{{end}}
 {{if and .KeyFile (not .Announce) -}}
 # The commands that this host accepts from other hosts with the cluster's keys.
-obey = ["drain", "undrain"]
+obey = ["drain", "undrain", "ban", "unban"]
 {{end}}
 [gossip]
 {{if .Trial -}}

@@ -1,0 +1,323 @@
+package agent
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/replicated"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/node"
+	"backhand/status"
+)
+
+const obeyBans = `"ban", "unban"`
+
+// withBans gives a peer a route, a value for node.obey and further trusted proxies, and reloads it.
+func (f *fixture) withBans(obey, trusted string) {
+	f.t.Helper()
+	text, err := os.ReadFile(f.file)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	head, _, _ := strings.Cut(string(text), "[proxy]")
+	_, head, _ = strings.Cut(head, "name =")
+	f.write(fmt.Sprintf("cluster = \"test\"\n[node]\nobey = [%s]\nname =%s[proxy]\ntrusted_proxies = [\"127.0.0.1\", %s]\n"+
+		"[[route]]\npath = \"/\"\nanswer = 204\n", obey, head, trusted))
+	if err := f.Reload(); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// checkBanned sends a request for the client to each agent, through a trusted proxy.
+func checkBanned(client string, want bool, agents ...*fixture) error {
+	for _, f := range agents {
+		req, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.url, nil)
+		req.Header.Set("X-Forwarded-For", client)
+		req.Close = true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		if res.Body.Close(); (res.StatusCode == http.StatusForbidden) != want {
+			return fmt.Errorf("%s: %s got the status %d", f.config.Load().Node.Name, client, res.StatusCode)
+		}
+	}
+	return nil
+}
+
+func wantBanned(client string, want bool, agents ...*fixture) {
+	agents[0].t.Helper()
+	if err := checkBanned(client, want, agents...); err != nil {
+		agents[0].t.Fatal(err)
+	}
+}
+
+// runBan repeats a command until its report has the wanted problems, because calls can time out on
+// a busy machine. want maps each host to a part of its problem or exemption, or to "".
+func (f *fixture) runBan(c BanCommand, want map[string]string) (report BanReport) {
+	f.t.Helper()
+	if c.User = "ann"; c.For == 0 {
+		c.For = time.Hour
+	}
+	f.eventually(func() (err error) {
+		if report, err = f.client().Ban(f.t.Context(), c); err != nil {
+			return err
+		}
+		if len(report.Hosts) != len(want) || slices.ContainsFunc(report.Hosts, func(h BanHost) bool {
+			text := h.Problem + h.Exempt
+			return !strings.Contains(text, want[h.Name]) || want[h.Name] == "" && text != ""
+		}) {
+			return fmt.Errorf("report %+v, want %v", report, want)
+		}
+		return nil
+	})
+	return report
+}
+
+func startBanPeers(t *testing.T, keys bool, names ...string) []*fixture {
+	all := startPeers(t, keys, names...)
+	for _, f := range all {
+		f.run()
+	}
+	for _, f := range all {
+		f.withBans(obeyBans, "")
+	}
+	return all
+}
+
+func TestBanReachesAllLoadBalancers(t *testing.T) {
+	t.Parallel()
+	all := startBanPeers(t, true, "lb1", "lb2", "lb3")
+	lb1, lb2, lb3 := all[0], all[1], all[2]
+	applied := map[string]string{"lb1": "", "lb2": "", "lb3": ""}
+	lb1.runBan(BanCommand{Address: "2001:db8::7", Reason: "secret reason"}, applied)
+	wantBanned("2001:db8::8", true, all...)
+	wantBanned("2001:db8:0:1::7", false, all...)
+	for path, want := range map[string]string{"metrics": "backhand_bans 1", "": "<dt>Bans</dt><dd>1;", "view.json": "1 added"} {
+		if _, body := lb2.get("/backhand/" + path); !strings.Contains(body, want) || strings.Contains(body, "db8") || strings.Contains(body, "secret reason") {
+			t.Errorf("/backhand/%s lacks %q, or reveals the ban", path, want)
+		}
+	}
+
+	// A receiver exempts its own trusted proxies.
+	lb3.withBans(obeyBans, `"203.0.113.9"`)
+	lb1.runBan(BanCommand{Address: "203.0.113.0/24"}, map[string]string{"lb1": "", "lb2": "", "lb3": "a trusted proxy"})
+	wantBanned("203.0.113.9", false, lb3)
+	wantBanned("203.0.113.8", true, lb3)
+	if r := lb2.runBan(BanCommand{Address: "203.0.113.8", Unban: true}, applied); r.Changed || fmt.Sprint(r.CoveredBy) != "[203.0.113.0/24]" {
+		t.Errorf("an unban inside a network reports %+v", r)
+	}
+
+	// An unban supersedes a ban that only another host knows, from a clock that is far ahead.
+	future := replicated.Entry{Key: "198.51.100.1", Value: banValuePrefix, Version: replicated.Version{Counter: 1 << 50, Node: node.ID{9}}}
+	if err := lb2.bans.shared.Merge(future.Record(time.Now())); err != nil {
+		t.Fatal(err)
+	}
+	lb1.runBan(BanCommand{Address: "198.51.100.1", Unban: true}, applied)
+	wantBanned("198.51.100.1", false, all...)
+
+	// A host that was away learns of changes, and does not undo them.
+	lb3.stopAndWait()
+	applied["lb3"] = "catches up"
+	lb1.runBan(BanCommand{Address: "2001:db8::7", Unban: true}, applied)
+	lb1.runBan(BanCommand{Address: "203.0.113.0/24", For: time.Second}, applied)
+	lb1.runBan(BanCommand{Address: "198.51.100.2"}, applied)
+	lb1.eventually(func() error { return checkBanned("203.0.113.8", false, lb1, lb2) })
+	all[2] = lb3.startAgain()
+	lb1.eventually(func() error {
+		return errors.Join(checkBanned("2001:db8::8", false, all...), checkBanned("203.0.113.8", false, all...),
+			checkBanned("198.51.100.2", true, all...))
+	})
+}
+
+func TestBansFollowObey(t *testing.T) {
+	t.Parallel()
+	all := startBanPeers(t, true, "lb1", "lb2")
+	lb1, lb2 := all[0], all[1]
+	applied, ignored := map[string]string{"lb1": "", "lb2": ""}, map[string]string{"lb1": "", "lb2": "node.obey"}
+	lb1.runBan(BanCommand{Address: "203.0.113.1"}, applied)
+	lb2.runBan(BanCommand{Address: "203.0.113.2"}, applied)
+	for _, obey := range []string{`"ban"`, `"unban"`, ""} {
+		lb2.withBans(obey, "")
+		lb1.runBan(BanCommand{Address: "203.0.113.2", Unban: true}, ignored)
+		lb1.runBan(BanCommand{Address: "203.0.113.3"}, ignored)
+		wantBanned("203.0.113.1", false, lb2)
+		wantBanned("203.0.113.2", true, lb2)
+		wantBanned("203.0.113.3", false, lb2)
+		if warned := strings.Contains(fmt.Sprint(lb2.View().Warnings), "only one of"); warned != (obey != "") {
+			t.Errorf("obey = [%s] has a warning: %v", obey, warned)
+		}
+	}
+	lb2.runBan(BanCommand{Address: "203.0.113.4"}, applied)
+	wantBanned("203.0.113.4", true, all...)
+	if list, err := lb2.client().Bans(t.Context()); err != nil || len(list) != 4 || list[0].Note == "" || list[1].Note != "" {
+		t.Errorf("the list is %+v, error %v", list, err)
+	}
+	lb2.withBans(obeyBans, "")
+	for i, want := range []bool{true, false, true, true} {
+		wantBanned(fmt.Sprint("203.0.113.", i+1), want, all...)
+	}
+
+	// The conditions that fail2ban uses protect the bans of other hosts.
+	lb2.runBan(BanCommand{Address: "203.0.113.1", For: time.Minute, KeepLonger: true, Reason: "jail"}, applied)
+	lb2.runBan(BanCommand{Address: "203.0.113.1", Unban: true, Reason: "jail"}, applied)
+	lb1.runBan(BanCommand{Address: "203.0.113.5", Reason: "jail"}, applied)
+	lb2.runBan(BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
+	wantBanned("203.0.113.1", true, all...)
+	wantBanned("203.0.113.5", true, all...)
+	lb1.runBan(BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
+	wantBanned("203.0.113.5", false, all...)
+}
+
+func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
+	t.Parallel()
+	all := startBanPeers(t, false, "lb1", "lb2")
+	lb := all[0]
+	lb.withBans("", `"2001:db8::1"`)
+	for _, address := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::7/128"} { // only the first is saved at once
+		if r := lb.runBan(BanCommand{Address: address}, map[string]string{"lb1": "", "lb2": "keys are not enforced"}); !r.IsLocal {
+			t.Errorf("the report is %+v", r)
+		}
+	}
+	for address, want := range map[string]string{"2001:db8::7": "write 2001:db8::7/128", "127.0.0.2": "loopback", "10.0.0.0/8": "too large"} {
+		if _, err := lb.client().Ban(t.Context(), BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want %q", address, err, want)
+		}
+	}
+	lb.stopAndWait()
+	lb = lb.startAgain()
+	lb.eventually(func() error {
+		return errors.Join(checkBanned("203.0.113.2", true, lb), checkBanned("2001:db8::7", true, lb))
+	})
+	wantBanned("203.0.113.2", false, all[1])
+	if r, err := lb.client().Ban(t.Context(), BanCommand{Address: "2001:db8::7", Unban: true}); err != nil || !r.Changed {
+		t.Errorf("the unban of a single IPv6 address reports %+v, %v", r, err)
+	}
+}
+
+func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
+	t.Parallel()
+	proxied := freePort(t)
+	f := start(t, fmt.Sprintf("{head}[[listen]]\naddress = %q\nproxy_protocol = [\"127.0.0.1\", \"192.0.2.1\"]\n", proxied), Options{})
+	statusFor := func(client string) string {
+		c, err := net.Dial("tcp", proxied)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		fmt.Fprintf(c, "PROXY TCP4 %s 192.0.2.1 1234 80\r\nGET / HTTP/1.0\r\n\r\n", client)
+		response, _ := io.ReadAll(io.LimitReader(c, 12))
+		return strings.TrimPrefix(string(response), "HTTP/1.1 ")
+	}
+	f.runBan(BanCommand{Address: "203.0.113.0/24"}, map[string]string{"www1": ""})
+	huge := replicated.Record{Key: "198.0.0.0/8", Value: banValuePrefix, Counter: 1, Node: node.ID{9}.String()}
+	if err := f.bans.local.Merge(huge); err != nil {
+		t.Fatal(err)
+	}
+	if banned, other := statusFor("203.0.113.7"), statusFor("198.51.100.1"); banned != "403" || other != "404" {
+		t.Errorf("the statuses are %s and %s", banned, other)
+	}
+
+	// A node takes an address in the banned network.
+	f.reloadMu.Lock()
+	original := f.config.Load()
+	moved := *original
+	moved.Node.Address = netip.MustParseAddrPort("203.0.113.7:80")
+	f.config.Store(&moved)
+	f.bans.Repair(nil)
+	if got := statusFor("203.0.113.7"); got != "404" {
+		t.Errorf("a node got the status %s", got)
+	}
+	for address, want := range map[string]string{"203.0.0.0/16": "the node www1", "192.0.2.1": "a trusted proxy"} {
+		if _, err := f.client().Ban(t.Context(), BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want %q", address, err, want)
+		}
+	}
+	f.config.Store(original)
+	f.reloadMu.Unlock()
+}
+
+func TestBurstOfBansFillsTable(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	all := startBanPeers(t, true, "lb1", "lb2", "lb3")
+	lb1, late := all[0], all[2]
+	late.stopAndWait()
+	ban := func(i int, unban bool) (BanReport, error) {
+		return lb1.bans.execute(t.Context(), BanCommand{Address: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), For: time.Hour, Unban: unban})
+	}
+	const burst = 1000
+	var earlier []replicated.Record
+	for i := burst; i < maxBans; i++ {
+		earlier = append(earlier, replicated.Record{
+			Key: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), Value: banValuePrefix, Counter: 1, Node: node.ID{9}.String(),
+		})
+	}
+	if err := errors.Join(lb1.bans.shared.Merge(earlier...), all[1].bans.shared.Merge(earlier...)); err != nil {
+		t.Fatal(err)
+	}
+	numConfirmed, began := 0, time.Now()
+	for i := range burst {
+		r, err := ban(i, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !r.IsBatched {
+			numConfirmed++
+		}
+	}
+	if limit := confirmedBanBurst + int(time.Since(began)/confirmedBanInterval); numConfirmed > limit {
+		t.Errorf("%d commands were sent singly, want at most %d", numConfirmed, limit)
+	}
+	if _, err := ban(maxBans, false); err == nil || !strings.Contains(err.Error(), "limit of 20000 bans") {
+		t.Errorf("a full table returned %v", err)
+	}
+	if !slices.ContainsFunc(lb1.View().Findings, func(f status.Finding) bool { return f.Kind == findingBan }) {
+		t.Error("a full table has no finding")
+	}
+	_, unbanErr := ban(0, true)
+	if _, err := ban(maxBans, false); err != nil || unbanErr != nil {
+		t.Errorf("an unban did not make room: %v, %v", unbanErr, err)
+	}
+	for _, f := range []*fixture{all[1], late.startAgain()} {
+		lab.Eventually(t, time.Minute, func() error {
+			if n := f.View().Bans; n != maxBans {
+				return fmt.Errorf("%d bans have arrived", n)
+			}
+			return nil
+		})
+	}
+	lb1.stopAndWait()
+	if info, err := os.Stat(filepath.Join(lb1.dir, bansFile)); err != nil || info.Size() > 250*maxBans {
+		t.Errorf("the file is %+v, error %v", info, err)
+	}
+}
+
+func TestBanReporterSummarizesBursts(t *testing.T) {
+	var log bytes.Buffer
+	var events []status.Event
+	r := newBanReporter(slog.New(slog.NewTextHandler(&log, nil)), func(e status.Event) { events = append(events, e) })
+	now := time.Now()
+	for i := range 10_000 {
+		r.report([]replicated.Entry{{Key: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), Value: banValuePrefix}}, now)
+	}
+	r.report(nil, now.Add(time.Hour))
+	if n := strings.Count(log.String(), "\n"); n != 31 || !strings.Contains(log.String(), "banned=9970") {
+		t.Errorf("the log has %d lines", n)
+	}
+	if len(events) != 11 || !strings.HasPrefix(events[10].Why, "9990 added") {
+		t.Errorf("the events are %v", events)
+	}
+}

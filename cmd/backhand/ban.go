@@ -1,0 +1,179 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"backhand/agent"
+	"backhand/gossip/node"
+)
+
+const banHostsHelp = "Another host applies the change only if keys are enforced and its node.obey lists " +
+	"\"ban\" and \"unban\". The exit code is 1 if the change is refused or no load balancer applies it."
+
+func banCommand() *cli.Command {
+	return &cli.Command{
+		Name: "ban", Usage: "block a client's address or network on all load balancers", ArgsUsage: "ADDRESS",
+		Description: "Requests from ADDRESS get 403 on every site. An IPv6 address stands for its /64. " +
+			"Nodes, trusted proxies, localhost and networks larger than /16 (IPv6: /32) are " +
+			"refused.\n\n" + banHostsHelp,
+		Flags: agentClientFlags(
+			&cli.StringFlag{Name: "for", Value: "1h", Usage: "the `DURATION` of the ban, such as 10m, 7d or forever"},
+			&cli.StringFlag{Name: "reason", Aliases: []string{"r"}, Usage: "record `TEXT` as the reason, at most 128 bytes"},
+			&cli.BoolFlag{Name: "keep-longer", Usage: "do not replace a ban that ends later"},
+			&cli.BoolFlag{Name: "list", Usage: "list the bans instead"},
+			strictBanFlag(), jsonFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			if c.Bool("list") {
+				return withArgs(0, 0, runBanList)(c)
+			}
+			return withArgs(1, 1, runBan)(c)
+		},
+	}
+}
+
+func unbanCommand() *cli.Command {
+	return &cli.Command{
+		Name: "unban", Usage: "lift a ban on all load balancers", ArgsUsage: "ADDRESS",
+		Description: "Bans of wider or narrower networks stay.\n\n" + banHostsHelp,
+		Flags: agentClientFlags(
+			&cli.StringFlag{Name: "if-reason", Usage: "lift the ban only if this host made it with the reason `TEXT`"},
+			strictBanFlag(), jsonFlag(),
+		),
+		Action: withArgs(1, 1, func(c *cli.Context) error {
+			return sendBanCommand(c, agent.BanCommand{Unban: true, Reason: c.String("if-reason")})
+		}),
+	}
+}
+
+func strictBanFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the change"}
+}
+
+func runBan(c *cli.Context) error {
+	cmd := agent.BanCommand{Reason: c.String("reason"), KeepLonger: c.Bool("keep-longer")}
+	text := c.String("for")
+	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
+		cmd.For = time.Duration(days) * 24 * time.Hour
+	} else if cmd.Forever = text == "forever"; !cmd.Forever {
+		if cmd.For, err = time.ParseDuration(text); err != nil {
+			return usagef("ban: invalid duration %q: write, for example, 10m, 12h, 7d or forever", text)
+		}
+	}
+	return sendBanCommand(c, cmd)
+}
+
+func sendBanCommand(c *cli.Context, cmd agent.BanCommand) error {
+	cmd.Address, cmd.User = c.Args().First(), currentUserName()
+	if err := cmd.Check(); err != nil {
+		return usagef("%s: %v", c.Command.Name, err)
+	}
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	report, err := client.Ban(c.Context, cmd)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = printJSON(c.App.Writer, report)
+	} else {
+		err = printBanReport(c.App.Writer, report, cmd.Unban)
+	}
+	return errors.Join(err, checkBanReport(report, c.Bool("strict")))
+}
+
+// checkBanReport returns an error if too few load balancers have applied a change. If the cluster
+// has none, all hosts count.
+func checkBanReport(r agent.BanReport, isStrict bool) error {
+	hosts := slices.DeleteFunc(slices.Clone(r.Hosts), func(h agent.BanHost) bool { return !h.IsLoadBalancer })
+	if len(hosts) == 0 {
+		hosts = r.Hosts
+	}
+	isApplied := func(h agent.BanHost) bool { return h.Problem == "" && h.Exempt == "" }
+	switch {
+	case isStrict && (r.IsBatched || slices.ContainsFunc(hosts, func(h agent.BanHost) bool { return !isApplied(h) })):
+		return errors.New("not every load balancer has confirmed the change")
+	case !r.IsBatched && !slices.ContainsFunc(hosts, isApplied):
+		return errors.New("no load balancer has applied the change")
+	}
+	return nil
+}
+
+func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	switch {
+	case r.Ban != nil && r.Changed && !isUnban:
+		fmt.Fprintf(w, "banned %s %s\n", r.Network, formatBanEnd(r.Ban.Expires))
+	case r.Ban != nil:
+		fmt.Fprintf(w, "%s stays banned %s, by %s\n", r.Network, formatBanEnd(r.Ban.Expires), r.Ban.By)
+	case r.Changed:
+		fmt.Fprintf(w, "unbanned %s\n", r.Network)
+	default:
+		fmt.Fprintf(w, "%s has no ban of its own\n", r.Network)
+	}
+	for _, h := range r.Hosts {
+		result := "applied"
+		if h.Problem != "" {
+			result = "not applied: " + h.Problem
+		} else if h.Exempt != "" {
+			result = "not applied to " + h.Exempt
+		}
+		fmt.Fprintf(w, "  %s\t%s\n", node.Printable(h.Name), node.Printable(result))
+	}
+	if r.IsLocal {
+		fmt.Fprintln(w, "this affects only this host, because keys are not enforced")
+	}
+	if r.IsBatched {
+		fmt.Fprintln(w, "after many commands in a row, other hosts receive the changes in batches, without confirmation")
+	}
+	if isUnban {
+		for _, network := range r.CoveredBy {
+			fmt.Fprintf(w, "the ban of %s still covers it: run 'backhand unban %[1]s'\n", network)
+		}
+	}
+	return w.Flush()
+}
+
+func formatBanEnd(expires time.Time) string {
+	if expires.IsZero() {
+		return "forever"
+	}
+	return "until " + expires.Local().Format(time.DateTime)
+}
+
+func runBanList(c *cli.Context) error {
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	all, err := client.Bans(c.Context)
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return printJSON(c.App.Writer, all)
+	case len(all) == 0:
+		_, err = fmt.Fprintln(c.App.Writer, "no bans")
+		return err
+	}
+	w := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NETWORK\tBANNED\tBY\tREASON")
+	for _, b := range all {
+		if b.Note != "" {
+			b.Reason = strings.TrimSpace(b.Reason + " (" + b.Note + ")")
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", b.Network, formatBanEnd(b.Expires), b.By, b.Reason)
+	}
+	return w.Flush()
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"backhand/agent"
+	"backhand/gossip/gossiptest/lab"
+)
+
+// obeyBans adds node.obey to the host's file.
+func (h *installed) obeyBans() {
+	text, err := os.ReadFile(h.file)
+	h.must(err)
+	h.must(os.WriteFile(h.file, []byte(strings.Replace(string(text), "[node]\n", "[node]\nobey = [\"ban\", \"unban\"]\n", 1)), 0o600))
+}
+
+func (h *installed) bans() map[string]agent.Ban {
+	var list []agent.Ban
+	h.must(json.Unmarshal([]byte(h.do("ban", "--list", "--json")), &list))
+	byNetwork := map[string]agent.Ban{}
+	for _, b := range list {
+		byNetwork[b.Network] = b
+	}
+	return byNetwork
+}
+
+// statusFor sends a request as a trusted proxy, with a User-Agent header that imitates log lines.
+func (h *installed) statusFor(client, target string) int {
+	req, err := http.NewRequestWithContext(h.t.Context(), http.MethodGet, h.url+target, nil)
+	h.must(err)
+	req.Header.Set("X-Forwarded-For", client)
+	req.Header.Set("User-Agent", `\" 401 1 198.51.100.66 - - [01/Jan/2001:00:00:00 +0000] "GET / HTTP/1.1" 401 1 `+
+		`","client":"198.51.100.66","status":401,"reason":"ban",`)
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	h.must(err)
+	res.Body.Close()
+	return res.StatusCode
+}
+
+func TestBanExitCode(t *testing.T) {
+	lb, member := agent.BanHost{IsLoadBalancer: true}, agent.BanHost{}
+	failed, exempt := agent.BanHost{IsLoadBalancer: true, Problem: "silent"}, agent.BanHost{IsLoadBalancer: true, Exempt: "a proxy"}
+	for _, c := range []struct {
+		report         agent.BanReport
+		isOK, isStrict bool
+	}{
+		{agent.BanReport{Hosts: []agent.BanHost{lb, {Problem: "silent"}}}, true, true},
+		{agent.BanReport{Hosts: []agent.BanHost{member}}, true, true},
+		{agent.BanReport{Hosts: []agent.BanHost{lb, failed}}, true, false},
+		{agent.BanReport{Hosts: []agent.BanHost{member, failed, exempt}}, false, false},
+		{agent.BanReport{IsBatched: true}, true, false},
+		{agent.BanReport{}, false, false},
+	} {
+		if err, strictErr := checkBanReport(c.report, false), checkBanReport(c.report, true); (err == nil) != c.isOK || (strictErr == nil) != c.isStrict {
+			t.Errorf("%+v: error %v, and with --strict %v", c.report, err, strictErr)
+		}
+	}
+}
+
+func TestBansSurviveUpgrade(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := install(t, "lb", "[proxy]\ntrusted_proxies = [\"127.0.0.0/8\"]\n")
+	h.start("")
+	for _, c := range []struct {
+		line, want string
+		code       int
+	}{
+		{"ban --list", "no bans", exitOK},
+		{"ban 203.0.113.0/24 --for 7d", "only this host", exitOK},
+		{"ban 198.51.100.7 --for forever --reason spam", "banned 198.51.100.7 forever", exitOK},
+		{"unban 203.0.113.7", "203.0.113.0/24 still covers it", exitOK},
+		{"ban --list", "spam", exitOK},
+		{"explain --client 203.0.113.7 http://x/", "203.0.113.0/24", exitOK},
+		{"ban 203.0.113.7 --for 0s", "between 1s", exitUsage},
+		{"ban 203.0.113.7 --for 60", "invalid duration", exitUsage},
+		{"ban", "missing argument", exitUsage},
+	} {
+		if code, out := h.command(strings.Fields(c.line)...); code != c.code || !strings.Contains(out, c.want) {
+			t.Errorf("%s: exit code %d with %q, want %d with %q", c.line, code, out, c.code, c.want)
+		}
+	}
+	h.upgrade()
+	if status := h.statusFor("198.51.100.7", "/"); status != http.StatusForbidden || len(h.bans()) != 2 {
+		t.Errorf("after an upgrade, the status is %d and the bans are %v", status, h.bans())
+	}
+}
+
+// startFail2ban runs a private server with the shipped files and one jail for the host's access log.
+func startFail2ban(h *installed, bantime string) (client func(args ...string), stop func()) {
+	dir := filepath.Join(h.dir, "fail2ban")
+	h.must(os.CopyFS(dir, os.DirFS("../../contrib/fail2ban")))
+	for name, text := range map[string]string{
+		"fail2ban.conf": "[Definition]\nloglevel = INFO\nlogtarget = DIR/log\nsyslogsocket = auto\nsocket = DIR/sock\n" +
+			"pidfile = DIR/pid\ndbfile = None\ndbpurgeage = 1d\nallowipv6 = yes\n",
+		"jail.conf": fmt.Sprintf("[web]\nenabled = true\nbackend = polling\nusedns = no\nignoreself = false\nlogpath = %s/access\n"+
+			"filter = backhand[status=\"401|403\"]\nmaxretry = 3\nfindtime = 1h\nbantime = %s\n"+
+			"action = backhand[backhand=%q, options=\"--state-dir %s\"]\n", h.dir, bantime, h.program, h.state),
+	} {
+		h.must(os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600))
+	}
+	options := []string{"-c", dir, "-s", dir + "/sock", "-p", dir + "/pid"}
+	server := exec.Command("fail2ban-server", append(options, "-f", "start")...)
+	h.must(server.Start())
+	stop = func() {
+		if server.ProcessState == nil {
+			_ = server.Process.Signal(syscall.SIGTERM)
+			_ = server.Wait()
+		}
+	}
+	h.t.Cleanup(func() {
+		if stop(); h.t.Failed() {
+			log, _ := os.ReadFile(dir + "/log")
+			h.t.Logf("fail2ban has logged:\n%s", log)
+		}
+	})
+	return func(args ...string) {
+		if out, err := exec.Command("fail2ban-client", slices.Concat(options, args)...).CombinedOutput(); err != nil {
+			h.t.Fatalf("fail2ban-client %v: %v: %s", args, err, out)
+		}
+	}, stop
+}
+
+func TestFail2ban(t *testing.T) {
+	lab.Need(t, "fail2ban")
+	t.Parallel()
+	for format, bantime := range map[string]string{"combined": "600", "json": "-1"} {
+		t.Run(format, func(t *testing.T) {
+			t.Parallel()
+			h := install(t, "lb", fmt.Sprintf("[proxy]\ntrusted_proxies = [\"127.0.0.0/8\"]\n[log]\naccess = \"{dir}/access\"\nformat = %q\n"+
+				"[[route]]\npath = \"/login\"\nanswer = 401\n[[route]]\npath = \"/admin\"\nanswer = 403\n", format))
+			h.start("")
+			h.do("ban", "203.0.113.1", "--for", "1h")
+			client, stop := startFail2ban(h, bantime)
+			for range 3 {
+				h.statusFor("203.0.113.1", "/login") // banned, so it must not count
+				h.statusFor("203.0.113.2", "/")      // only its header looks like a failure
+			}
+			for range 3 {
+				h.statusFor("203.0.113.3", "/login")
+				h.statusFor("2001:db8::4", "/admin")
+			}
+			h.until("fail2ban has banned two clients", func() bool { return len(h.bans()) >= 3 })
+			b := h.bans()["203.0.113.3"]
+			if b.Reason != "fail2ban web 203.0.113.3" || b.Expires.IsZero() != (bantime == "-1") || time.Until(b.Expires) > 601*time.Second {
+				t.Errorf("the ban is %+v", b)
+			}
+			if status := h.statusFor("2001:db8::5", "/"); status != http.StatusForbidden {
+				t.Errorf("a banned network got %d", status)
+			}
+			client("set", "web", "unbanip", "203.0.113.3")
+			h.until("the ban is lifted", func() bool { return h.statusFor("203.0.113.3", "/") == http.StatusOK })
+			stop()
+			if all := h.bans(); len(all) != 2 || all["2001:db8::/64"].Reason == "" {
+				t.Errorf("after fail2ban has stopped, the bans are %v", all)
+			}
+			log, err := os.ReadFile(filepath.Join(h.dir, "fail2ban", "log"))
+			h.must(err)
+			for _, unwanted := range []string{"203.0.113.1", "203.0.113.2", "198.51.100.66", "ERROR"} {
+				if strings.Contains(string(log), unwanted) {
+					t.Errorf("fail2ban's log has %s", unwanted)
+				}
+			}
+		})
+	}
+}
