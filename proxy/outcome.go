@@ -43,6 +43,7 @@ type Outcome struct {
 	Member *node.Member
 	Self   bool // the request went to the local origin
 	Hop    bool // the request came over a trusted hop
+	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
 	// Empty is the fallback used if the chain left no member: "forward", "self", "any", "down" (a
 	// member that only failed its health check), "503", or "none" ("any" without candidates).
 	Empty string

@@ -10,6 +10,8 @@ type Status struct {
 	Path  string         // begins and ends with a slash. Default /backhand/
 	Allow []netip.Prefix // default: loopback
 	Users string         // htpasswd file for basic auth, required in addition to Allow; "": none
+	// NoRecentRequests turns off the data of 'backhand errors' and 'backhand top'.
+	NoRecentRequests bool
 }
 
 const defaultStatusPath = "/backhand/"
@@ -35,5 +37,6 @@ func (p *parser) readStatus(s *section) {
 		st.Allow = loopbackNetworks()
 	}
 	st.Users = p.readUsers(s)
+	st.NoRecentRequests = !s.BoolOr("recent_requests", true)
 	s.ReportUnknownKeys()
 }

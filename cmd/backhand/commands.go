@@ -27,6 +27,8 @@ func commandGroups() []commandGroup {
 		{"Inspecting and controlling the local agent", []*cli.Command{
 			statusCommand(),
 			eventsCommand(),
+			errorsCommand(),
+			topCommand(),
 			explainCommand(),
 			doctorCommand(),
 			drainCommand(),

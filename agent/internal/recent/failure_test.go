@@ -1,0 +1,141 @@
+package recent
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+var (
+	testStart  = time.Now()
+	testMember = &node.Member{Name: "www1"}
+)
+
+func request(at time.Duration, target string) *proxy.Outcome {
+	return &proxy.Outcome{
+		Start: testStart.Add(at), Wait: 2 * time.Millisecond, Took: 3 * time.Millisecond, Status: 200, Attempts: 1,
+		Route: "shop", Farm: "web", Member: testMember, Client: netip.MustParseAddr("192.0.2.1"),
+		Method: "GET", Host: "a.test", Target: target,
+	}
+}
+
+func failed(at time.Duration, id string, status int, reason string) *proxy.Outcome {
+	o := request(at, "/"+id+"?q=1")
+	if o.ID, o.Status, o.Reason = id, status, reason; reason != "" {
+		o.Err = errors.New(reason + ": detail")
+	}
+	return o
+}
+
+func listIDs(failures []Failure) string {
+	var ids []string
+	for _, f := range failures {
+		ids = append(ids, f.ID)
+	}
+	return strings.Join(ids, " ")
+}
+
+func TestFailureFilters(t *testing.T) {
+	r := NewRecorder(testStart)
+	other := failed(0, "other-0123", 502, "connect")
+	other.Farm, other.Member, other.Self, other.Host = "api", nil, true, "B.test:443"
+	for i, o := range []*proxy.Outcome{
+		other, failed(0, "ok", 200, ""), failed(0, "app", 500, ""), failed(0, "cut", 200, "broken"),
+		failed(0, "denied", 403, "deny"), failed(0, "missing", 404, ""), failed(0, "gone", 499, "client"),
+		failed(0, "stalled", 200, "slow"), failed(0, "ready", 503, "status"),
+	} {
+		o.Start = testStart.Add(time.Duration(i) * time.Second)
+		r.Record(o)
+	}
+	for q, want := range map[FailureQuery]string{
+		{}:                                  "other-0123 app cut denied",
+		{All: true}:                         "other-0123 app cut denied missing gone stalled",
+		{ID: "missing"}:                     "missing",
+		{ID: "other-01"}:                    "other-0123",
+		{ID: "other"}:                       "",
+		{Farm: "api"}:                       "other-0123",
+		{Member: "lb"}:                      "other-0123",
+		{Member: "www1"}:                    "app cut denied",
+		{Status: 404}:                       "missing",
+		{Since: 7.5}:                        "cut denied",
+		{Limit: 1}:                          "cut",
+		{URL: "/go"}:                        "gone",
+		{URL: "b.test"}:                     "other-0123",
+		{URL: "b.test/go"}:                  "",
+		{URL: "https://u:p@a.test/app?q=2"}: "app",
+	} {
+		if got := listIDs(r.Failures(q.Scrubbed(), "lb", testStart.Add(10*time.Second)).Failures); got != want {
+			t.Errorf("%+v: got %q, want %q", q, got, want)
+		}
+	}
+}
+
+func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
+	r := NewRecorder(testStart)
+	r.Record(failed(0, "rare", 502, "connect"))
+	r.Record(failed(0, "denied", 403, "deny"))
+	for i := range 5000 {
+		at := time.Duration(i) * time.Millisecond
+		noisy := failed(at, fmt.Sprint("noisy", i), 502, "connect")
+		noisy.Route = "noisy"
+		r.Record(noisy)
+		r.Record(failed(at, "limited", 429, "rate"))
+		r.Record(failed(at, "varied", 400+i%99, ""))
+	}
+	answer := r.Failures(FailureQuery{}, "lb", testStart.Add(5*time.Second))
+	ids := strings.Fields(listIDs(answer.Failures))
+	for _, want := range []string{"rare", "denied", "noisy4999"} {
+		if !slices.Contains(ids, want) {
+			t.Errorf("%s is missing from %v", want, ids)
+		}
+	}
+	if got := answer.Complete["server"]; got < 1 || got > 1.1 || len(ids)+answer.Omitted != 1024+512 {
+		t.Errorf("complete for %v s, with %d+%d failures", got, len(ids), answer.Omitted)
+	}
+
+	r.Record(failed(staleAge+time.Second, "new", 500, ""))
+	if got := r.Failures(FailureQuery{ID: "rare"}, "lb", testStart).Failures; len(got) > 0 {
+		t.Error("a stale failure outlasts newer ones")
+	}
+}
+
+func TestMergeFailures(t *testing.T) {
+	// The hosts started at different times, and their clocks differ.
+	reply := func(name string, skew time.Duration, hop bool, outcomes ...*proxy.Outcome) Reply[FailureAnswer] {
+		r := NewRecorder(testStart.Add(skew - time.Hour))
+		for _, o := range outcomes {
+			o.Start, o.Hop = o.Start.Add(skew), hop
+			r.Record(o)
+		}
+		answer := r.Failures(FailureQuery{}, name, testStart.Add(skew+time.Minute))
+		return Reply[FailureAnswer]{Host: Host{Name: name}, Answer: answer, Received: testStart.Add(time.Minute)}
+	}
+	replies := []Reply[FailureAnswer]{
+		reply("lb1", time.Hour, false, failed(time.Second, "a", 502, "closed"), failed(30*time.Second, "a", 500, "")),
+		reply("lb2", -time.Hour, false, failed(2*time.Second, "b\x1b", 404, "route")),
+		reply("www1", 5*time.Hour, true, failed(time.Second, "a", 502, "closed"), failed(3*time.Second, "retried", 503, "busy")),
+	}
+	now := testStart.Add(time.Minute + time.Second)
+	got := MergeFailures(FailureQuery{}, replies, now).Failures
+	if listIDs(got) != "a b%1B a" || len(got[0].Hops) != 1 || got[0].Hops[0].Node != "www1" || got[2].Hops != nil {
+		t.Fatalf("got %+v", got)
+	}
+	if d := got[1].Time.Sub(testStart.Add(2 * time.Second)).Abs(); d > time.Millisecond {
+		t.Errorf("the time is off by %v", d)
+	}
+	const withHops = "a b%1B retried a"
+	if got := listIDs(MergeFailures(FailureQuery{All: true}, replies, now).Failures); got != withHops {
+		t.Errorf("with All: got %q", got)
+	}
+	replies = append(replies, Reply[FailureAnswer]{Host: Host{Name: "lb3", Problem: "silent"}, IsFront: true})
+	if got := listIDs(MergeFailures(FailureQuery{}, replies, now).Failures); got != withHops {
+		t.Errorf("without a load balancer's answer: got %q", got)
+	}
+}

@@ -1,0 +1,101 @@
+// Package recent keeps an agent's failed requests and the statistics of its paths and clients, for
+// 'backhand errors' and 'backhand top', and combines the answers of several agents.
+//
+// Paths can hold tokens, so the data stays in memory, and queries and credentials are removed
+// before anything is stored. Agents exchange ages instead of times, because their clocks can
+// differ. The JSON keys of all types are part of the protocol between agents.
+package recent
+
+import (
+	"net/http"
+	"time"
+
+	"backhand/proxy"
+)
+
+// Recorder holds one agent's data in about 2 MiB, whatever the traffic. It is safe for concurrent
+// use.
+type Recorder struct {
+	start    time.Time // stored times are relative to it
+	failures [numClasses]failureList
+	traffic  traffic
+}
+
+// NewRecorder returns an empty Recorder.
+func NewRecorder(now time.Time) *Recorder {
+	r := &Recorder{start: now}
+	for c := range r.failures {
+		r.failures[c].slots = make([]failureSlot, 0, classes[c].capacity)
+	}
+	r.traffic.init()
+	return r
+}
+
+// Record adds a finished request. It does nothing if r is nil.
+func (r *Recorder) Record(o *proxy.Outcome) {
+	if r == nil || o.Reason == "status" { // the status page, and messages between agents
+		return
+	}
+	c := classify(o)
+	if c == succeeded && o.Hop {
+		return
+	}
+	start := o.Start.Sub(r.start)
+	if c != succeeded {
+		r.failures[c].add(o, start)
+	}
+	if !o.Hop { // the load balancer counts the request
+		r.traffic.add(o, c, start+o.Took)
+	}
+}
+
+// A class is a kind of failure. Each has its own list, so that one kind cannot displace another.
+type class int
+
+const (
+	serverError class = iota // a 5xx, or a response that was cut off
+	rejected                 // a 4xx from the agent
+	application              // a 4xx from a member
+	canceled                 // the client disconnected or stopped reading
+	numClasses
+	succeeded = numClasses
+)
+
+var classes = [numClasses]struct {
+	name      string
+	capacity  int
+	isRoutine bool // listed only on request
+}{
+	serverError: {"server", 1024, false},
+	rejected:    {"rejected", 512, false},
+	application: {"application", 256, true},
+	canceled:    {"canceled", 128, true},
+}
+
+func classify(o *proxy.Outcome) class {
+	switch {
+	case o.Status < http.StatusBadRequest && o.Err == nil:
+		return succeeded
+	case o.Status >= http.StatusInternalServerError, o.Reason == "broken":
+		return serverError
+	case o.Reason == "client", o.Reason == "slow" && o.Status < http.StatusBadRequest:
+		return canceled
+	case o.Status < http.StatusBadRequest:
+		return serverError
+	case o.Reason == "":
+		return application
+	}
+	return rejected
+}
+
+// Host is an agent that was asked.
+type Host struct {
+	Name string `json:"name"`
+	// Problem says why the host did not answer. It is "" if it did.
+	Problem string `json:"problem,omitempty"`
+	// Complete has, for each class of failures, the number of seconds back to which the host's list
+	// has no gaps. Only 'backhand errors' sets it.
+	Complete map[string]float64 `json:"complete_seconds,omitempty"`
+}
+
+func toDuration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

@@ -1,0 +1,214 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"backhand/agent"
+)
+
+const maxErrorLimit = 500
+
+func errorsCommand() *cli.Command {
+	return &cli.Command{
+		Name: "errors", Usage: "list the recent failed requests of all load balancers", ArgsUsage: "[ID]",
+		Description: "The list has 5xx responses, responses that were cut off, and the agents' own " +
+			"4xx responses. If more match than --limit, it has the newest of each kind. With the ID " +
+			"from an error response, or its first 8 characters, the command shows that request in " +
+			"full, and exits with 1 if it is not found.\n\n" +
+			"Other hosts answer only if keys are enforced. Times are by this host's clock.",
+		Flags: agentClientFlags(
+			&cli.StringFlag{Name: "id", Usage: "the same as the argument `ID`"},
+			&cli.StringFlag{Name: "url", Usage: "only requests whose URL or path begins with `PREFIX`"},
+			&cli.StringFlag{Name: "farm", Usage: "only requests for the farm `NAME`"},
+			&cli.StringFlag{Name: "member", Usage: "only requests whose last member was `NAME`"},
+			&cli.IntFlag{Name: "status", Usage: "only responses with the status `CODE`"},
+			&cli.DurationFlag{Name: "since", Usage: "only requests of the last `DURATION`"},
+			&cli.BoolFlag{
+				Name: "all",
+				Usage: "also list the members' 4xx responses and clients that disconnected, " +
+					"as ID, --url and --status do",
+			},
+			&cli.IntFlag{Name: "limit", Value: 40, Usage: "list at most `N` requests, up to 500"},
+			jsonFlag(),
+		),
+		Action: withArgs(0, 1, runErrors),
+	}
+}
+
+func runErrors(c *cli.Context) error {
+	q := agent.ErrorQuery{
+		ID: strings.TrimSpace(cmp.Or(c.Args().First(), c.String("id"))), URL: c.String("url"), Farm: c.String("farm"),
+		Member: c.String("member"), Status: c.Int("status"), Since: c.Duration("since").Seconds(), All: c.Bool("all"),
+		Limit: c.Int("limit"),
+	}
+	switch {
+	case c.Args().Present() && c.IsSet("id"):
+		return usagef("errors: give the ID either as an argument or with --id")
+	case q.Limit < 1 || q.Limit > maxErrorLimit:
+		return usagef("errors: --limit must be from 1 to %d", maxErrorLimit)
+	case c.IsSet("since") && q.Since <= 0:
+		return usagef("errors: --since must be positive, such as 10m")
+	case c.IsSet("status") && (q.Status < 100 || q.Status > 999):
+		return usagef("errors: --status must be a status code, such as 502")
+	}
+	client, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	report, err := client.Errors(c.Context, q)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = printJSON(c.App.Writer, report)
+	} else {
+		err = printErrorReport(c.App.Writer, report, q.ID != "", time.Now())
+	}
+	switch {
+	case err != nil:
+		return err
+	case countAnswers(report.Hosts) == 0:
+		return errNoHostAnswered
+	case q.ID != "" && len(report.Failures) == 0:
+		return errors.New("the request was not found")
+	}
+	return nil
+}
+
+var errNoHostAnswered = errors.New("no host answered")
+
+func printErrorReport(w io.Writer, r agent.ErrorReport, inFull bool, now time.Time) error {
+	var lines []string
+	switch {
+	case len(r.Failures) == 0:
+		lines = formatListReach(r.Hosts)
+	case inFull:
+		for i, f := range r.Failures {
+			if i > 0 {
+				lines = append(lines, "")
+			}
+			lines = append(lines, formatFailedRequest(f, now.Location())...)
+		}
+	default:
+		lines = formatFailureTable(r.Failures, now)
+	}
+	if r.Omitted > 0 {
+		lines = append(lines, fmt.Sprintf("%d more are not shown: add a filter, or raise --limit.", r.Omitted))
+	}
+	lines = append(lines, formatMissingHosts(r.Hosts)...)
+	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
+	return err
+}
+
+func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string {
+	var rows [][]string
+	hasHops := false
+	for _, f := range failures {
+		route := f.Route
+		if f.Hop {
+			route, hasHops = "(hop)", true
+		}
+		rows = append(rows, []string{
+			f.Time.In(now.Location()).Format(time.TimeOnly), f.ID, route, f.Member, strconv.Itoa(f.Status),
+			cmp.Or(f.Reason, "(app)"), strings.TrimSpace(f.Method + " " + f.Path),
+		})
+	}
+	table := formatReportTable([]reportColumn{
+		{title: "TIME"},
+		{title: "ID", minWidth: 32},
+		{title: "ROUTE", minWidth: 7},
+		{title: "MEMBER", minWidth: 9},
+		{title: "CODE"},
+		{title: "REASON", minWidth: 15},
+		{title: "REQUEST", minWidth: 12},
+	}, rows)
+	lines, day := []string{table[0]}, now.Format(time.DateOnly)
+	for i, f := range failures {
+		if d := f.Time.In(now.Location()).Format(time.DateOnly); d != day {
+			lines, day = append(lines, d+":"), d
+		}
+		lines = append(lines, table[i+1])
+	}
+	if hasHops {
+		lines = append(lines, "(hop): only the member reported it, so a retry may have succeeded.")
+	}
+	return lines
+}
+
+// formatFailedRequest describes one request in full.
+func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []string) {
+	add := func(label, text string) { lines = append(lines, wrapReportText(fmt.Sprintf("%-10s", label), text)...) }
+	add("id", f.ID)
+	add("time", f.Time.In(zone).Format("2006-01-02 15:04:05.000 MST")+", took "+formatLatency(f.Took))
+	add("request", strings.TrimSpace(f.Method+" "+f.Host+f.Path))
+	add("client", f.Client)
+	if f.Hop {
+		add("agent", f.Node+", as a member; no load balancer reported it, so a retry may have succeeded")
+	} else {
+		add("agent", f.Node)
+	}
+	add("route", f.Route)
+	add("farm", f.Farm)
+	if f.Attempts > 1 {
+		f.Member += fmt.Sprintf(", the last of %d attempts", f.Attempts)
+	}
+	add("member", f.Member)
+	add("status", describeFailureStatus(f))
+	add("error", f.Error)
+	for _, hop := range f.Hops {
+		text := "on " + hop.Node + ": " + describeFailureStatus(hop)
+		if hop.Error != "" {
+			text += ": " + hop.Error
+		}
+		add("hop", text)
+	}
+	return lines
+}
+
+func describeFailureStatus(f agent.FailedRequest) string {
+	switch {
+	case f.Reason == "":
+		return fmt.Sprintf("%d, sent by the web server or application: see its log", f.Status)
+	case f.Status < 400:
+		return fmt.Sprintf("%d, then cut off, reason %s", f.Status, f.Reason)
+	}
+	return fmt.Sprintf("%d, reason %s", f.Status, f.Reason)
+}
+
+// formatListReach says that nothing was found, and how far back each host's lists have no gaps.
+func formatListReach(hosts []agent.QueriedHost) []string {
+	var rows [][]string
+	for _, h := range hosts {
+		if h.Problem != "" {
+			continue
+		}
+		row := []string{h.Name}
+		for _, class := range []string{"server", "rejected", "application", "canceled"} {
+			cell := ""
+			if seconds, ok := h.Complete[class]; ok {
+				cell = formatDuration(time.Duration(seconds) * time.Second)
+			}
+			row = append(row, cell)
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	return append([]string{"No failed request matches. The lists are complete for the last:"},
+		formatReportTable([]reportColumn{
+			{title: "HOST", minWidth: 8},
+			{title: "5XX, CUT OFF"},
+			{title: "AGENT'S 4XX"},
+			{title: "MEMBER'S 4XX"},
+			{title: "DISCONNECTED"},
+		}, rows)...)
+}

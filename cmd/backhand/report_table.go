@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"backhand/agent"
+	"backhand/gossip/node"
+)
+
+const reportWidth = 100
+
+// A reportColumn describes a column of formatReportTable.
+type reportColumn struct {
+	title     string
+	minWidth  int // to which it may be shortened; 0: never
+	isNumeric bool
+}
+
+// formatReportTable returns the header and one line per row. It escapes the cells, and shortens the
+// widest columns until the table fits reportWidth.
+func formatReportTable(columns []reportColumn, rows [][]string) (lines []string) {
+	header, widths := make([]string, len(columns)), make([]int, len(columns))
+	for i, c := range columns {
+		header[i] = c.title
+	}
+	rows = slices.Insert(rows, 0, header)
+	total := 2 * (len(columns) - 1)
+	for i := range columns {
+		for _, row := range rows {
+			widths[i] = max(widths[i], utf8.RuneCountInString(row[i]))
+		}
+		total += widths[i]
+	}
+	for ; total > reportWidth; total-- {
+		widest := -1
+		for i, c := range columns {
+			if c.minWidth > 0 && widths[i] > c.minWidth &&
+				(widest < 0 || widths[i]*columns[widest].minWidth > widths[widest]*c.minWidth) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			break
+		}
+		widths[widest]--
+	}
+	for i := range widths {
+		widths[i] = max(widths[i], 1) // for a dash
+	}
+	for _, row := range rows {
+		var line strings.Builder
+		for i, cell := range row {
+			format := "%-*s  "
+			if columns[i].isNumeric {
+				format = "%*s  "
+			}
+			fmt.Fprintf(&line, format, widths[i], shortenCell(cmp.Or(node.Printable(cell), "-"), widths[i]))
+		}
+		lines = append(lines, shortenCell(strings.TrimRight(line.String(), " "), reportWidth))
+	}
+	return lines
+}
+
+// shortenCell replaces the end of s with ".." if s is wider than width.
+func shortenCell(s string, width int) string {
+	if runes := []rune(s); len(runes) > width {
+		return string(runes[:width-2]) + ".."
+	}
+	return s
+}
+
+// wrapReportText escapes text and breaks it into lines that fit reportWidth. The first line begins
+// with prefix, and the others are indented as far.
+func wrapReportText(prefix, text string) (lines []string) {
+	width := reportWidth - len(prefix)
+	for rest := []rune(node.Printable(text)); len(rest) > 0; prefix = strings.Repeat(" ", len(prefix)) {
+		end, next := len(rest), len(rest)
+		if end > width {
+			for end = width; end > 0 && rest[end] != ' '; end-- {
+			}
+			if next = end + 1; end == 0 {
+				end, next = width, width
+			}
+		}
+		lines, rest = append(lines, prefix+string(rest[:end])), rest[next:]
+	}
+	return lines
+}
+
+// formatMissingHosts names the hosts that did not answer, grouped by reason.
+func formatMissingHosts(hosts []agent.QueriedHost) (lines []string) {
+	var problems []string
+	names := map[string][]string{}
+	for _, h := range hosts {
+		if h.Problem == "" {
+			continue
+		}
+		if names[h.Problem] == nil {
+			problems = append(problems, h.Problem)
+		}
+		names[h.Problem] = append(names[h.Problem], h.Name)
+	}
+	for _, problem := range problems {
+		lines = append(lines, wrapReportText("No answer from ", strings.Join(names[problem], ", ")+": "+problem)...)
+	}
+	return lines
+}
+
+func countAnswers(hosts []agent.QueriedHost) (n int) {
+	for _, h := range hosts {
+		if h.Problem == "" {
+			n++
+		}
+	}
+	return n
+}
+
+// formatLatency formats seconds with three significant digits or so.
+func formatLatency(seconds float64) string {
+	switch {
+	case seconds < 0.1:
+		return fmt.Sprintf("%.1f ms", 1000*seconds)
+	case seconds < 1:
+		return fmt.Sprintf("%.0f ms", 1000*seconds)
+	}
+	return fmt.Sprintf("%.1f s", seconds)
+}

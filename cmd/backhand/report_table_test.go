@@ -1,0 +1,76 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"backhand/agent"
+)
+
+func TestPrintErrorReport(t *testing.T) {
+	now := time.Date(2026, 3, 4, 15, 0, 0, 0, time.UTC)
+	const id = "5f0c9a1e7b3d4c62a8e1f09b2d7c4a35"
+	report := agent.ErrorReport{
+		Failures: []agent.FailedRequest{
+			{Time: now.Add(-20 * time.Hour), ID: id, Status: 404, Reason: "route", Method: "GET", Path: "/a"},
+			{Time: now, ID: id, Route: "shop", Member: "www1", Status: 500, Method: "POST", Path: "/checkout"},
+		},
+		Omitted: 3,
+		Hosts: []agent.QueriedHost{
+			{Name: "lb1", Complete: map[string]float64{"server": 3600, "rejected": 2.5}},
+			{Name: "lb2", Problem: "silent"},
+			{Name: "lb3", Problem: "silent"},
+		},
+	}
+	check := func(want string) {
+		t.Helper()
+		var out strings.Builder
+		if err := printErrorReport(&out, report, false, now); err != nil || out.String() != want {
+			t.Errorf("error %v, output:\n%s", err, &out)
+		}
+	}
+	check(`TIME      ID                                ROUTE  MEMBER  CODE  REASON  REQUEST
+2026-03-03:
+19:00:00  5f0c9a1e7b3d4c62a8e1f09b2d7c4a35  -      -       404   route   GET /a
+2026-03-04:
+15:00:00  5f0c9a1e7b3d4c62a8e1f09b2d7c4a35  shop   www1    500   (app)   POST /checkout
+3 more are not shown: add a filter, or raise --limit.
+No answer from lb2, lb3: silent
+`)
+	report.Failures, report.Omitted = nil, 0
+	check(`No failed request matches. The lists are complete for the last:
+HOST  5XX, CUT OFF  AGENT'S 4XX  MEMBER'S 4XX  DISCONNECTED
+lb1   1h            2s           -             -
+No answer from lb2, lb3: silent
+`)
+}
+
+func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
+	bad := strings.Repeat("\x1b[2J\u202e\n", 60)
+	hosts := []agent.QueriedHost{{Name: bad}, {Name: bad, Problem: bad + " " + bad}}
+	f := agent.FailedRequest{
+		ID: bad, Node: bad, Client: bad, Method: bad, Host: bad, Path: bad, Route: bad, Farm: bad, Member: bad,
+		Reason: bad, Error: bad, Status: 1 << 30,
+	}
+	f.Hops = []agent.FailedRequest{f}
+	rows := []agent.TopRow{{Name: bad, Requests: 1 << 40, Errors: 1 << 40, Timed: 1, Mean: 1e9, Max: 1e9}}
+	var out strings.Builder
+	out.WriteString(formatTopReport(agent.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts}))
+	for _, failures := range [][]agent.FailedRequest{nil, {f}} {
+		for _, inFull := range []bool{false, true} {
+			if err := printErrorReport(&out, agent.ErrorReport{Failures: failures, Hosts: hosts}, inFull, time.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for line := range strings.SplitSeq(out.String(), "\n") {
+		if utf8.RuneCountInString(line) > 100 || strings.ContainsAny(line, "\x1b\u202e") {
+			t.Errorf("line %q", line)
+		}
+	}
+	if !strings.Contains(out.String(), "~1099511627776") {
+		t.Errorf("the estimate is not marked:\n%s", &out)
+	}
+}
