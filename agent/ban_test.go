@@ -191,7 +191,7 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 			t.Errorf("the report is %+v", r)
 		}
 	}
-	for address, want := range map[string]string{"2001:db8::7": "write 2001:db8::7/128", "127.0.0.2": "loopback", "10.0.0.0/8": "too large"} {
+	for address, want := range map[string]string{"2001:db8::7": "write 2001:db8::7/128", "127.0.0.0/24": "localhost", "10.0.0.0/8": "too large"} {
 		if _, err := lb.client().Ban(t.Context(), BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", address, err, want)
 		}

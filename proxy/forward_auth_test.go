@@ -234,6 +234,9 @@ func TestForwardAuthRedirectsBrowsersToTheLogin(t *testing.T) {
 		if r := l.get("/admin/a%20b?c=1&d=+"); r.StatusCode != 302 || r.Header.Get("Location") != want || r.Header.Get("Set-Cookie") != "csrf=1" {
 			t.Errorf("got %d with %v", r.StatusCode, r.Header)
 		}
+		if o := l.outcome(); o.Reason != "forward_auth" || o.Err != nil {
+			t.Errorf("the redirect has the reason %q and the error %v, want no error", o.Reason, o.Err)
+		}
 		for _, text := range []string{request("GET", "/admin", "Sec-Fetch-Mode: cors"), request("DELETE", "/admin")} {
 			if r := l.send(text); r.StatusCode != 401 {
 				t.Errorf("got %d for %q", r.StatusCode, text)

@@ -20,6 +20,7 @@ const sharedRateConfig = `cluster = "web"
 address = "%s:80"
 name = %q
 state_dir = %q
+obey = ["ban", "unban"]
 [gossip]
 interval = "200ms"
 accept = ["10.58.4.0/24"]
@@ -35,33 +36,48 @@ rate_by = "header:X-Api-Key"
 rate_scope = "cluster"
 `
 
-// Three load balancers share a limit on each transport, although each loses 20% of its datagrams.
-func TestSharedRateLimitWithPacketLoss(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft")
-	l, program, keys := lab.New(t, 4), agenttest.BuildAgent(t), filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(keys, []byte(wire.NewKey(1).Line()+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	fronts := l.Hosts()[:3]
+// newLossyFronts returns three hosts that lose 20% of their datagrams, and a host for clients.
+func newLossyFronts(t *testing.T) (fronts []*lab.Host, client *lab.Host) {
+	l := lab.New(t, 4)
+	fronts = l.Hosts()[:3]
 	for _, h := range fronts {
 		h.LoseBeats(20)
 	}
+	return fronts, l.Host(4)
+}
+
+// writeLossyConfigs writes the configuration files of a new cluster, and returns their names.
+func writeLossyConfigs(t *testing.T, fronts []*lab.Host, transport string) (files []string) {
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	keys := write("keys", wire.NewKey(1).Line()+"\n")
+	for _, h := range fronts {
+		files = append(files, write(h.Name+".toml",
+			fmt.Sprintf(sharedRateConfig, h.Addr, h.Name, filepath.Join(dir, h.Name), keys, transport)))
+	}
+	return files
+}
+
+// Three load balancers share a limit on each transport, although each loses 20% of its datagrams.
+func TestSharedRateLimitWithPacketLoss(t *testing.T) {
+	lab.Need(t, "root", "ip", "nft")
+	fronts, client := newLossyFronts(t)
 	for name, transport := range map[string]string{
 		"multicast":  `send = ["239.255.221.20:4445,1"]`,
 		"unicast":    `peers = ["10.58.4.1:4445", "10.58.4.2:4445", "10.58.4.3:4445"]`,
 		"memberlist": "[gossip.memberlist]\njoin = [\"10.58.4.1:4446\", \"10.58.4.2:4446\"]",
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			for _, h := range fronts {
-				file := filepath.Join(dir, h.Name+".toml")
-				text := fmt.Sprintf(sharedRateConfig, h.Addr, h.Name, filepath.Join(dir, h.Name), keys, transport)
-				if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
-				h.Start(t, program, "run", "--config", file)
+			for i, file := range writeLossyConfigs(t, fronts, transport) {
+				fronts[i].Start(t, agenttest.BuildAgent(t), "run", "--config", file)
 			}
-			checkSharedRate(t, l.Host(4).HTTPClient(t), fronts)
+			checkSharedRate(t, client.HTTPClient(t), fronts)
 		})
 	}
 }

@@ -27,7 +27,7 @@ func effectiveStatus(o *proxy.Outcome) int {
 		return o.Status
 	case o.Reason == "client" || o.Reason == "slow": // it disconnected or stopped reading
 		return max(o.Status, proxy.StatusClientGone)
-	case o.Status < http.StatusBadRequest && o.Reason != "forward_auth": // not a login redirect
+	case o.Status < http.StatusBadRequest:
 		return http.StatusBadGateway
 	}
 	return o.Status

@@ -21,7 +21,7 @@ func TestFilter(t *testing.T) {
 		"broken response":  {proxy.Outcome{Status: 200, Reason: "broken", Err: io.EOF}, "yyy-y"},
 		"aborted download": {proxy.Outcome{Status: 200, Reason: "client", Err: io.EOF}, "yy---"},
 		"stalled download": {proxy.Outcome{Status: 200, Reason: "slow", Err: io.EOF}, "yy---"},
-		"login redirect":   {proxy.Outcome{Status: 302, Reason: "forward_auth", Err: io.EOF}, "y----"},
+		"login redirect":   {proxy.Outcome{Status: 302, Reason: "forward_auth"}, "y----"},
 		"long tunnel":      {proxy.Outcome{Status: 101, Took: time.Hour}, "y----"},
 		"slow handshake":   {proxy.Outcome{Status: 101, Wait: time.Second}, "y--yy"},
 	} {
