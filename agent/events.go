@@ -130,7 +130,7 @@ const stateReloaded = "reloaded"
 func hasOwnLogLine(e status.Event, self string) bool {
 	switch e.State {
 	case eventlog.Started, eventlog.Stopped, eventlog.Upgrading, eventlog.UpgradeFailed,
-		stateReloaded, "split", "undrained":
+		stateReloaded, "split", "undrained", "ban", "unban":
 		return true
 	case "deploy":
 		return e.Member == self

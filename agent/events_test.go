@@ -69,6 +69,7 @@ func TestHasOwnLogLine(t *testing.T) {
 		{State: "unreachable", Farm: "web", Member: "www1"}: true,
 		{State: "set off", Member: "app1"}:                  true,
 		{State: "hold"}:                                     true,
+		{State: "ban"}:                                      true,
 	} {
 		if hasOwnLogLine(e, "self") != want {
 			t.Errorf("%+v: want %v", e, want)
