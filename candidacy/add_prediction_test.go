@@ -17,43 +17,43 @@ func TestAddPrediction(t *testing.T) {
 			req := candidacytest.Request(f)
 			m := c.Select(req, c.AppendCandidates(nil, req, nil))[0]
 			if !req.Predict {
-				t.Fatal("nothing is to be predicted")
+				t.Fatal("req.Predict = false, want true")
 			}
-			m.Live.Predict(m.Node.Sequence) // as who hands the request on does
+			m.Live.Predict(m.Node.Sequence) // as the proxy does when it forwards the request
 			got += m.Name + " "
 		}
-		// A host with one CPU is not idle at all once it has a request.
+		// One predicted request uses all the idle time of a host with one CPU.
 		want := map[string]string{
 			"byLoad": "www1 www2 www1 www2 ", "byBusyChildren": "www1 www1 www2 www1 ", "byCPU": "www1 www2 www3 www1 ",
 		}[sort]
 		if got != want {
-			t.Errorf("%s: %s, want %s", sort, got, want)
+			t.Errorf("%s: got order %s, want %s", sort, got, want)
 		}
 		for _, m := range f.Members {
-			m.Node.Sequence++ // the next beat has come
+			m.Node.Sequence++ // simulate the next beat
 		}
 		if got := ordered(t, f, 1, sort); got != "www1 www2 www3" {
-			t.Errorf("%s: after the next beat the order is %s", sort, got)
+			t.Errorf("%s: got order %s after the next beat, want www1 www2 www3", sort, got)
 		}
 	}
 }
 
 func TestAddPredictionWorksAtAnyPosition(t *testing.T) {
 	checkRows(t, []row{
-		{"it changes no order", "www2\nwww1", []string{"addPrediction"}, "www1 www2"},
-		{"it may stand first", "www1 load=1\nwww2", []string{"addPrediction", "byLoad"}, "www2 www1"},
-		{"it may stand in the middle", "www1 load=1\nwww2", []string{"byLoad", "addPrediction", "byLogWindow"}, "www2"},
+		{"does not change the order", "www2\nwww1", []string{"addPrediction"}, "www1 www2"},
+		{"first in the chain", "www1 load=1\nwww2", []string{"addPrediction", "byLoad"}, "www2 www1"},
+		{"in the middle of the chain", "www1 load=1\nwww2", []string{"byLoad", "addPrediction", "byLogWindow"}, "www2"},
 	})
 	for _, chain := range [][]string{{"addPrediction", "byLoad"}, {"byLoad", "addPrediction"}} {
 		req := candidacytest.Request(candidacytest.Cluster("www1"))
 		selectFrom(req, chain...)
 		if !req.Predict {
-			t.Errorf("%q predicts nothing", chain)
+			t.Errorf("%q: req.Predict = false, want true", chain)
 		}
 	}
 	req := candidacytest.Request(candidacytest.Cluster("www1"))
 	if selectFrom(req, "byLoad"); req.Predict {
-		t.Error("byLoad alone predicts")
+		t.Error("byLoad alone: req.Predict = true, want false")
 	}
 	checkErrors(t, map[string]string{"addPrediction 1": `addPrediction: unexpected argument "1" (usage: addPrediction)`})
 }

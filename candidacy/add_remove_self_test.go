@@ -10,26 +10,26 @@ import (
 func TestSelfSteps(t *testing.T) {
 	const three = "self www1\nwww2\nwww3"
 	checkRows(t, []row{
-		{"off leaves this host alone", three, []string{"off"}, "www1"},
-		{"off leaves nobody on a pure balancer", "www2\nwww3", []string{"off"}, ""},
-		{"off leaves nobody if self was removed", three, []string{"removeSelf", "off"}, ""},
-		{"off leaves nobody if this host's origin is down", "self www1 down=refused\nwww2", []string{"off"}, ""},
+		{"off keeps only this host", three, []string{"off"}, "www1"},
+		{"off keeps no member on a pure balancer", "www2\nwww3", []string{"off"}, ""},
+		{"off keeps no member if self was removed", three, []string{"removeSelf", "off"}, ""},
+		{"off keeps no member if this host's origin is down", "self www1 down=refused\nwww2", []string{"off"}, ""},
 
 		{"removeSelf leaves the others in their order", three, []string{"removeSelf"}, "www2 www3"},
 		{"removeSelf changes nothing on a pure balancer", "www2\nwww3", []string{"removeSelf"}, "www2 www3"},
-		{"removeSelf leaves nobody of one", "self www1", []string{"removeSelf"}, ""},
+		{"removeSelf removes the only member", "self www1", []string{"removeSelf"}, ""},
 		{"removeSelf keeps physicals", "self www1\nphysical app1", []string{"removeSelf"}, "app1"},
 
 		{"addSelf puts self at the end", three, []string{"removeSelf", "addSelf"}, "www2 www3 www1"},
 		{"addSelf leaves self where it is", three, []string{"addSelf"}, "www1 www2 www3"},
-		{"addSelf does not add it twice", three, []string{"removeSelf", "addSelf", "addSelf"}, "www2 www3 www1"},
-		{"addSelf adds nobody on a pure balancer", "www2", []string{"addSelf"}, "www2"},
-		{"addSelf adds self to nobody", "self www1\nwww2 age=9s", []string{"removeSelf", "byAge 6", "addSelf"}, "www1"},
-		{"addSelf adds no self whose origin is down", "self www1 down=refused\nwww2", []string{"addSelf"}, "www2"},
-		{"addSelf adds no self that is draining", "self www1 state=draining\nwww2", []string{"addSelf"}, "www2"},
-		{"addSelf adds no self whose farm is off", "self www1\nwww2\nfarm web off", []string{"addSelf"}, ""},
-		{"nor one whose farm is down", "self www1\nwww2\nfarm web down", []string{"addSelf"}, ""},
-		{"addSelf adds no self that serves another farm", "self www1 farm=x\nwww2", []string{"addSelf"}, "www2"},
+		{"addSelf does not add self twice", three, []string{"removeSelf", "addSelf", "addSelf"}, "www2 www3 www1"},
+		{"addSelf adds nothing on a pure balancer", "www2", []string{"addSelf"}, "www2"},
+		{"addSelf adds self to an empty list", "self www1\nwww2 age=9s", []string{"removeSelf", "byAge 6", "addSelf"}, "www1"},
+		{"addSelf skips self if its origin is down", "self www1 down=refused\nwww2", []string{"addSelf"}, "www2"},
+		{"addSelf skips self if it is draining", "self www1 state=draining\nwww2", []string{"addSelf"}, "www2"},
+		{"addSelf skips self if the farm is off", "self www1\nwww2\nfarm web off", []string{"addSelf"}, ""},
+		{"addSelf skips self if the farm is down", "self www1\nwww2\nfarm web down", []string{"addSelf"}, ""},
+		{"addSelf skips self if it serves another farm", "self www1 farm=x\nwww2", []string{"addSelf"}, "www2"},
 	})
 }
 
@@ -41,7 +41,7 @@ func TestTriedSelfIsNotAddedAgain(t *testing.T) {
 		in := candidacy.AppendCandidates(nil, req, f.Candidates[:1])
 		for _, m := range c.Select(req, in) {
 			if m.Self {
-				t.Errorf("%s: self is there again", step)
+				t.Errorf("%s added self again after it was tried", step)
 			}
 		}
 	}

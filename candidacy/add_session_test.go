@@ -11,14 +11,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// cookieFor returns the Set-Cookie that a chain wants for a member.
+// cookieFor runs step and returns the Set-Cookie value for a response from m.
 func cookieFor(req *candidacy.Request, m *node.Member, step string) string {
 	selectFrom(req, step)
 	return req.Session.Line(req, m)
 }
 
 func TestAddSessionCookieRoutesToSameMember(t *testing.T) {
-	// Two members on one host, one that has a name only, and one with an IPv6 address: bySession tells them all apart.
+	// bySession must distinguish two members on one host, a member that has only a host name, and a
+	// member with an IPv6 address.
 	f := candidacytest.Cluster(`
 		www1 addr=10.0.0.1:80
 		www2 addr=10.0.0.1:81
@@ -31,16 +32,16 @@ func TestAddSessionCookieRoutesToSameMember(t *testing.T) {
 		line := cookieFor(req, m, "addSession")
 		set, err := http.ParseSetCookie(line)
 		if err != nil || set.Name != "BACKHAND" {
-			t.Fatalf("the cookie is %q: %v", line, err)
+			t.Fatalf("got cookie %q, error %v; want a valid BACKHAND cookie", line, err)
 		}
 		req = candidacytest.Request(f)
 		req.Fields = candidacytest.Fields{Cookie: []string{"a=b; BACKHAND=" + set.Value}}
 		got := selectFrom(req, chain...)
 		if len(got) != 1 || got[0] != m {
-			t.Errorf("the session of %s goes to %s", m.Name, candidacytest.Names(got))
+			t.Errorf("session of %s: got members %s, want only its own member", m.Name, candidacytest.Names(got))
 		}
 		if again := req.Session.Line(req, m); again != "" {
-			t.Errorf("%s: the client already has the cookie, and gets %q", m.Name, again)
+			t.Errorf("%s: got Set-Cookie %q, want none because the client has the cookie", m.Name, again)
 		}
 		for _, other := range f.Members {
 			if other != m && req.Session.Line(req, other) == "" {
@@ -55,7 +56,7 @@ func TestAddSessionCookieIsStableAcrossVersions(t *testing.T) {
 	for name, want := range map[string]string{"www1": "BACKHAND=m439f77c8eef55c57;", "app1": "BACKHAND=mf5a87fa21671dd22;"} {
 		got := cookieFor(candidacytest.Request(f), candidacytest.Member(f, name), "addSession")
 		if !strings.HasPrefix(got, want) {
-			t.Errorf("%s: %q, want %q: agents of another version have set it", name, got, want)
+			t.Errorf("%s: got %q, want prefix %q, which other agent versions set", name, got, want)
 		}
 	}
 }
@@ -109,29 +110,31 @@ func Example_addSession() {
 	//   www2 (cookie BACKHAND=m5a36c2549999ab75)
 }
 
-// What the client has, what the response sets, and what we then give it. M is the mark of the member that answers, O that of another.
+// Each case gives the client's cookies, whether the response sets the same cookie name, and the
+// cookie that the agent then sets. M stands for the cookie value of the responding member, O for
+// that of another member.
 func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2")
-	marks := strings.NewReplacer("M", markIn(f, "www1"), "O", markIn(f, "www2"))
+	marks := strings.NewReplacer("M", sessionValue(f, "www1"), "O", sessionValue(f, "www2"))
 	for _, row := range []struct {
 		name, step, cookies string
 		taken               bool // the response sets a cookie of that name
 		want                string
 	}{
-		{"who has none gets ours", "addSession srv", "", false, "srv=M"},
-		{"who has ours gets nothing", "addSession srv", "srv=M", false, ""},
-		{"who moved gets it anew", "addSession srv", "srv=O", false, "srv=M"},
-		{"a name that an application is known for is left to it", "addSession PHPSESSID", "", false, "BACKHAND_8d112d1c=M"},
-		{"also where it was ours before", "addSession PHPSESSID", "PHPSESSID=M", false, "BACKHAND_8d112d1c=M"},
-		{"once is enough", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=M", false, ""},
-		{"who moved gets that anew", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=O", false, "BACKHAND_8d112d1c=M"},
-		{"the client has one of the application", "addSession srv", "srv=x", false, "BACKHAND_c63ccd52=M"},
-		{"and one of ours for another path", "addSession srv", "srv=x; srv=M", false, "BACKHAND_c63ccd52=M"},
-		{"the response sets it", "addSession srv", "", true, "BACKHAND_c63ccd52=M"},
-		{"the response replaces ours", "addSession srv", "srv=M", true, "BACKHAND_c63ccd52=M"},
-		{"the response sets it once more", "addSession srv", "srv=x; BACKHAND_c63ccd52=M", true, ""},
-		{"whoever has the other name keeps to it", "addSession srv", "BACKHAND_c63ccd52=O", false, "BACKHAND_c63ccd52=M"},
-		{"another cluster behind us may have our default", "addSession", "BACKHAND=m0000000000000000", true, "BACKHAND_aa5dee47=M"},
+		{"client without a cookie gets one", "addSession srv", "", false, "srv=M"},
+		{"client with the right cookie gets none", "addSession srv", "srv=M", false, ""},
+		{"client that moved gets a new cookie", "addSession srv", "srv=O", false, "srv=M"},
+		{"well-known application cookie name is not used", "addSession PHPSESSID", "", false, "BACKHAND_8d112d1c=M"},
+		{"well-known name is not used even if it holds the agent's value", "addSession PHPSESSID", "PHPSESSID=M", false, "BACKHAND_8d112d1c=M"},
+		{"alternate cookie is not set twice", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=M", false, ""},
+		{"client that moved gets a new alternate cookie", "addSession PHPSESSID", "PHPSESSID=x; BACKHAND_8d112d1c=O", false, "BACKHAND_8d112d1c=M"},
+		{"client has an application cookie of that name", "addSession srv", "srv=x", false, "BACKHAND_c63ccd52=M"},
+		{"client has both the application's and the agent's cookie", "addSession srv", "srv=x; srv=M", false, "BACKHAND_c63ccd52=M"},
+		{"response sets the same name", "addSession srv", "", true, "BACKHAND_c63ccd52=M"},
+		{"response overwrites the agent's cookie", "addSession srv", "srv=M", true, "BACKHAND_c63ccd52=M"},
+		{"response sets the name again and the alternate cookie exists", "addSession srv", "srv=x; BACKHAND_c63ccd52=M", true, ""},
+		{"client with the alternate cookie keeps using that name", "addSession srv", "BACKHAND_c63ccd52=O", false, "BACKHAND_c63ccd52=M"},
+		{"upstream cluster uses the default name", "addSession", "BACKHAND=m0000000000000000", true, "BACKHAND_aa5dee47=M"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			req := candidacytest.Request(f)
@@ -139,20 +142,21 @@ func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 			selectFrom(req, row.step)
 			got, _, _ := strings.Cut(req.Session.For(req, f.Members[0]).Line(row.taken), ";")
 			if got != marks.Replace(row.want) {
-				t.Errorf("%s gives %q, want %q", row.step, got, marks.Replace(row.want))
+				t.Errorf("%s: got %q, want %q", row.step, got, marks.Replace(row.want))
 			}
 		})
 	}
 }
 
-func markIn(f *node.Farm, name string) string {
+func sessionValue(f *node.Farm, name string) string {
 	req := candidacytest.Request(f)
 	_, rest, _ := strings.Cut(cookieFor(req, candidacytest.Member(f, name), "addSession"), "=")
 	mark, _, _ := strings.Cut(rest, ";")
 	return mark
 }
 
-// One client's response may be on its way while another one sets the application's cookie: so nobody gets that name any more.
+// A response to one request may be in flight while another sets the application's cookie. So after
+// the first conflict, the agent never sets that name again.
 func TestAddSessionRemembersNameConflict(t *testing.T) {
 	f := candidacytest.Cluster("www1")
 	chain := candidacytest.Chain(candidacy.Builtin(), "addSession srv")
@@ -163,7 +167,7 @@ func TestAddSessionRemembersNameConflict(t *testing.T) {
 		return name
 	}
 	if got := give(false) + " " + give(true) + " " + give(false); got != "srv BACKHAND_c63ccd52 BACKHAND_c63ccd52" {
-		t.Errorf("the clients get %s", got)
+		t.Errorf("got cookie names %s, want srv, then the alternate name twice", got)
 	}
 }
 
@@ -185,7 +189,7 @@ func TestBySessionReadsAddSessionCookie(t *testing.T) {
 			req = candidacytest.Request(f)
 			req.Fields = candidacytest.Fields{Cookie: []string{row.apps + pair}}
 			if got := candidacytest.Names(selectFrom(req, row.by)); got != m.Name {
-				t.Errorf("%s, with %q of %s, leaves %s, want %s", row.by, row.apps+pair, row.add, got, m.Name)
+				t.Errorf("%s with cookies %q from %s: got %s, want %s", row.by, row.apps+pair, row.add, got, m.Name)
 			}
 		}
 	}
@@ -198,12 +202,12 @@ func TestCookieOwner(t *testing.T) {
 		"phpMyAdmin_https", "SSESS3f2ab", "SESS3f2ab", "my-shop-session",
 	} {
 		if candidacy.CookieOwner(name) == "" {
-			t.Errorf("%s is said to be nobody's", name)
+			t.Errorf("CookieOwner(%q) is empty, want an application", name)
 		}
 	}
 	for _, name := range []string{"BACKHAND", "srv", "member", "node", "sticky", "SRV", "host", "assess", "backhand-session-of"} {
-		if who := candidacy.CookieOwner(name); who != "" {
-			t.Errorf("%s is said to be that of %s", name, who)
+		if owner := candidacy.CookieOwner(name); owner != "" {
+			t.Errorf("CookieOwner(%q) = %q, want none", name, owner)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// hundred returns a farm of a hundred members, one of them self, some of them silent.
-func hundred() *node.Farm {
+// hundredMembers returns a farm of 100 members. One is self, and some have stale beats.
+func hundredMembers() *node.Farm {
 	var b strings.Builder
 	b.WriteString("self www000\n")
 	for i := range 99 {
@@ -22,12 +22,12 @@ func hundred() *node.Farm {
 	return candidacytest.Cluster(b.String())
 }
 
-// seedChain is that of the ancestor's documents.
-func seedChain() []string {
+// classicChain returns the chain from the mod_backhand documentation.
+func classicChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}
 }
 
-// raceDetector reports whether it is on: a sync.Pool then forgets at random.
+// raceDetector reports whether the race detector is on. It makes sync.Pool drop items at random.
 func raceDetector() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
@@ -35,11 +35,11 @@ func raceDetector() bool {
 
 func TestDecisionsDoNotAllocate(t *testing.T) {
 	race := raceDetector()
-	f := hundred()
-	chains := [][]string{seedChain(), candidacy.DefaultChain()}
+	f := hundredMembers()
+	chains := [][]string{classicChain(), candidacy.DefaultChain()}
 	for _, s := range candidacy.Builtin().Specs() {
-		// Package regexp uses a sync.Pool, which forgets at random under the race detector; of expressions, see
-		// TestByExprAllocatesLittle.
+		// Package regexp uses a sync.Pool, which drops items under the race detector.
+		// TestByExprAllocatesLittle covers byExpr.
 		if s.Name != "byHostname" && s.Name != "byExpr" {
 			chains = append(chains, []string{s.Example})
 		}
@@ -50,26 +50,26 @@ func TestDecisionsDoNotAllocate(t *testing.T) {
 		buf := make([]*node.Member, 0, len(f.Candidates)+1)
 		n := testing.AllocsPerRun(20, func() { c.Select(req, candidacy.AppendCandidates(buf, req, nil)) })
 		if n > 0 && !race {
-			t.Errorf("%q allocates %v times", steps, n)
+			t.Errorf("%q: got %v allocations, want 0", steps, n)
 		}
 	}
 }
 
 func BenchmarkClassicChain(b *testing.B) {
-	f := hundred()
-	c := candidacytest.Chain(candidacy.Builtin(), seedChain()...)
+	f := hundredMembers()
+	c := candidacytest.Chain(candidacy.Builtin(), classicChain()...)
 	req := candidacytest.Request(f)
 	buf := make([]*node.Member, 0, len(f.Candidates)+1)
 	b.ReportAllocs()
 	for b.Loop() {
 		if len(c.Select(req, candidacy.AppendCandidates(buf, req, nil))) == 0 {
-			b.Fatal("nobody is left")
+			b.Fatal("the chain selected no member")
 		}
 	}
 }
 
 func BenchmarkByHostname(b *testing.B) {
-	f := hundred()
+	f := hundredMembers()
 	c := candidacytest.Chain(candidacy.Builtin(), "byHostname ^www0[0-4]")
 	req := candidacytest.Request(f)
 	buf := make([]*node.Member, 0, len(f.Candidates)+1)
@@ -82,7 +82,7 @@ func BenchmarkByHostname(b *testing.B) {
 func BenchmarkAppendCandidates(b *testing.B) {
 	for _, late := range []string{"reachable", "unreachable"} {
 		b.Run(late, func(b *testing.B) {
-			f := hundred()
+			f := hundredMembers()
 			for i, m := range f.Candidates {
 				if late == "unreachable" && i%2 == 0 {
 					m.Live.ConnectFailed(candidacytest.Now())

@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// standings are all that a physical may be, of the three states that mod_athena keeps apart.
-func standings() []string {
+// physicalStates returns all combinations of mod_athena's three independent states of a physical.
+func physicalStates() []string {
 	var all []string
 	for i := range 8 {
 		words := []string{}
@@ -26,20 +26,21 @@ func standings() []string {
 	return all
 }
 
-// athenaFarm returns a farm with a physical of each standing, the only fit one first, and the names of the others. All of them
-// look as good as can be: idle, quick, labelled.
-func athenaFarm() (text string, unfit map[string]bool) {
+// athenaFarm returns a farm with one physical in each state, and reports by name which are
+// ineligible. Only the first is eligible. All have attractive metrics: idle, fast and labelled.
+func athenaFarm() (text string, ineligible map[string]bool) {
 	var b strings.Builder
-	unfit = map[string]bool{}
-	for i, s := range standings() {
+	ineligible = map[string]bool{}
+	for i, s := range physicalStates() {
 		name := fmt.Sprintf("app%d", i+1)
-		unfit[name] = s != ""
+		ineligible[name] = s != ""
 		fmt.Fprintf(&b, "physical %s url=http://10.0.9.%d capacity=9 label=disk=ssd stat.queue=0 latency=1ms %s\n", name, i+1, s)
 	}
-	return b.String(), unfit
+	return b.String(), ineligible
 }
 
-// athenaChains are each function that there is, alone, and some that insist on a member.
+// athenaChains returns a chain for each built-in function, plus chains that pin a request to a
+// member.
 func athenaChains() [][]string {
 	chains := [][]string{
 		{candidacy.Auto},
@@ -48,7 +49,7 @@ func athenaChains() [][]string {
 		{"bySession", "addSession"},
 		{"off", "addSelf"},
 		{"byHash cookie:PHPSESSID"},
-		seedChain(),
+		classicChain(),
 	}
 	for _, s := range candidacy.Builtin().Specs() {
 		chains = append(chains, []string{s.Example})
@@ -56,15 +57,16 @@ func athenaChains() [][]string {
 	return chains
 }
 
-// mod_athena: each negative state alone makes a physical unavailable, whatever the algorithm and the client want.
+// As in mod_athena, any one of off, down and out makes a physical ineligible, regardless of the
+// chain and the client's session.
 func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
-	physicals, unfit := athenaFarm()
+	physicals, ineligible := athenaFarm()
 	for _, farm := range []struct {
-		name, text string
-		nobody     bool // the farm itself is off or down
+		name, text      string
+		farmUnavailable bool // the farm itself is off or down
 	}{
-		{"physicals alone", physicals, false},
-		{"beside nodes", "self www1 load=3\nwww2 stat.queue=5 state=draining\n" + physicals, false},
+		{"only physicals", physicals, false},
+		{"physicals and nodes", "self www1 load=3\nwww2 stat.queue=5 state=draining\n" + physicals, false},
 		{"in a farm that is off", "self www1\n" + physicals + "farm web off", true},
 		{"in a farm that is down", "self www1\n" + physicals + "farm web down=flood", true},
 	} {
@@ -73,20 +75,20 @@ func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 			for _, steps := range athenaChains() {
 				for _, m := range chosenBy(t, farm.text, steps) {
 					chosen[m.Name]++
-					if unfit[m.Name] || farm.nobody {
-						t.Errorf("%q leaves %s", steps, m.Name)
+					if ineligible[m.Name] || farm.farmUnavailable {
+						t.Errorf("%q selected the ineligible member %s", steps, m.Name)
 					}
 				}
 			}
-			if (chosen["app1"] > 0) == farm.nobody {
-				t.Errorf("app1, which is on, up and in, was left %d times", chosen["app1"])
+			if (chosen["app1"] > 0) == farm.farmUnavailable {
+				t.Errorf("app1 (on, up and in) was selected %d times, want 0 if and only if the farm is unavailable", chosen["app1"])
 			}
 		})
 	}
 }
 
-// chosenBy returns all whom a chain leaves of a farm in any of many requests, those included that insist on a member, and those
-// that ask once more when a member has failed; once ahead of the requests and once not.
+// chosenBy returns every member that a chain selects over many requests, including requests with a
+// session and retries, both with and without precomputation.
 func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 	t.Helper()
 	var all []*node.Member
@@ -99,7 +101,7 @@ func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 		for seed, m := range f.Members {
 			req := candidacytest.Request(f)
 			req.Rand = candidacytest.Rand(uint64(seed))
-			req.Fields = insistingOn(req, m)
+			req.Fields = sessionCookies(req, m)
 			for _, tried := range [][]*node.Member{nil, f.Candidates[:min(1, len(f.Candidates))]} {
 				all = append(all, c.Select(req, c.AppendCandidates(nil, req, tried))...)
 			}
@@ -108,8 +110,9 @@ func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 	return all
 }
 
-// insistingOn returns what a client sends whose session belongs to the member, by its address and by its mark.
-func insistingOn(req *candidacy.Request, m *node.Member) candidacytest.Fields {
+// sessionCookies returns the cookies of a client whose session is on m, in both formats: the
+// member's address and the value that addSession sets.
+func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields {
 	addr, _ := m.Addr()
 	plain := fmt.Sprintf("%x", addr.AsSlice())
 	asked := candidacytest.Request(req.Farm)
@@ -118,7 +121,8 @@ func insistingOn(req *candidacy.Request, m *node.Member) candidacytest.Fields {
 	return candidacytest.Fields{Cookie: []string{"PHPSESSID=" + plain, marked}}
 }
 
-// mixedFarm has nodes, which beats tell of, beside physicals, of which is known what is pushed, and what this agent sees itself.
+// mixedFarm has nodes, whose metrics come from beats, and physicals, whose metrics are pushed or
+// measured by this agent.
 const mixedFarm = `
 	self www1 load=1 stat.queue=4
 	www2 load=3 age=1s stat.queue=1 stat.a.b=7
@@ -131,8 +135,8 @@ const mixedFarm = `
 	physical app5 drain=update stat.queue=0
 `
 
-// Whatever a chain is made of, it takes nodes and physicals together: whom it leaves are members of the farm, the very ones, and
-// nobody twice. What a step says of each, for people, is said of both kinds.
+// Every chain handles nodes and physicals together: it returns only members of the farm, each at
+// most once, and Explain works for both kinds.
 func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 	for _, steps := range athenaChains() {
 		for _, ahead := range []bool{false, true} {
@@ -143,48 +147,48 @@ func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 			}
 			for seed, insisted := range f.Members {
 				req := candidacytest.Request(f)
-				req.Rand, req.Fields = candidacytest.Rand(uint64(seed)), insistingOn(req, insisted)
+				req.Rand, req.Fields = candidacytest.Rand(uint64(seed)), sessionCookies(req, insisted)
 				left := c.Select(req, c.AppendCandidates(nil, req, nil))
 				seen := map[*node.Member]bool{}
 				for _, m := range left {
 					if seen[m] || !slices.Contains(f.Members, m) {
-						t.Errorf("%q leaves %s, with %s twice, or one that is no member", steps, candidacytest.Names(left), m.Name)
+						t.Errorf("%q selected %s, where %s is a duplicate or not a member", steps, candidacytest.Names(left), m.Name)
 					}
 					seen[m] = true
 				}
 				if told := c.Explain(req, candidacy.AppendCandidates(nil, req, nil)); len(told) < len(steps) {
-					t.Errorf("%q is explained by %d lines", steps, len(told))
+					t.Errorf("%q: Explain returned %d steps, want at least one per function", steps, len(told))
 				}
 			}
 		}
 	}
 }
 
-// What is pushed of physicals orders them, and among nodes of which the same is pushed.
+// Pushed statistics sort physicals together with nodes that have the same statistic.
 func TestAthenaPushedStatsSortPhysicals(t *testing.T) {
 	checkRows(t, []row{
 		{
-			"byStat sorts both kinds by it, those last of which it is not pushed", mixedFarm,
+			"byStat sorts both kinds, members without the statistic last", mixedFarm,
 			[]string{"byStat stat.queue"},
 			"app2 www2 app1 www1 www3 app3",
 		},
-		{"or the highest first, those last all the same", mixedFarm, []string{"byStat stat.queue desc"}, "www1 app1 www2 app2 www3 app3"},
-		{"a bound drops those that are above it, or unknown, of both kinds", mixedFarm, []string{"byStat stat.queue <=3 asc"}, "app2 www2 app1"},
+		{"descending order also puts members without the statistic last", mixedFarm, []string{"byStat stat.queue desc"}, "www1 app1 www2 app2 www3 app3"},
+		{"a bound drops members of both kinds with a higher or unknown value", mixedFarm, []string{"byStat stat.queue <=3 asc"}, "app2 www2 app1"},
 		{
-			"byExpr reckons with it, and with what was given to each since", mixedFarm,
+			"byExpr adds outstanding requests to the statistic", mixedFarm,
 			[]string{`byExpr stat("queue") + outstanding`},
 			"www2 app2 app1 www1 www3 app3",
 		},
 		{
-			"and for each slot, of which app2 has sixteen", mixedFarm,
+			"byExpr divides by slots, of which app2 has sixteen", mixedFarm,
 			[]string{`byExpr (stat("queue") + outstanding) / slots`},
 			"app2 www2 app1 www1 www3 app3",
 		},
 		{
-			"a physical of which load1 is pushed has no load average: stat.load1 is another figure", mixedFarm,
+			"byLoad ignores a pushed stat.load1", mixedFarm,
 			[]string{"byLoad"},
 			"www1 www3 www2 app1 app2 app3",
 		},
-		{"by which one can sort, too", mixedFarm, []string{"byStat stat.load1"}, "app1 www1 www2 www3 app2 app3"},
+		{"byStat sorts by a pushed stat.load1", mixedFarm, []string{"byStat stat.load1"}, "app1 www1 www2 www3 app2 app3"},
 	})
 }

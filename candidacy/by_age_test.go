@@ -4,26 +4,26 @@ import "testing"
 
 func TestByAge(t *testing.T) {
 	checkRows(t, []row{
-		{"what is older is dropped", "www1 age=1s\nwww2 age=7s", []string{"byAge 6"}, "www1"},
-		{"what is exactly as old stays", "www1 age=6s", []string{"byAge 6"}, "www1"},
+		{"drops older members", "www1 age=1s\nwww2 age=7s", []string{"byAge 6"}, "www1"},
+		{"keeps a member exactly at the limit", "www1 age=6s", []string{"byAge 6"}, "www1"},
 		{"a millisecond more is too old", "www1 age=6001ms", []string{"byAge 6"}, ""},
-		{"without an argument it is five seconds", "www1 age=5s\nwww2 age=5001ms", []string{"byAge"}, "www1"},
-		{"a unit may be written", "www1 age=500ms\nwww2 age=501ms", []string{"byAge 500ms"}, "www1"},
-		{"a fraction of seconds may be written", "www1 age=1500ms\nwww2 age=1501ms", []string{"byAge 1.5"}, "www1"},
-		{"the age of the figures counts", "www1 age=5s sample=2s\nwww2 age=5s", []string{"byAge 6"}, "www2"},
+		{"default limit is five seconds", "www1 age=5s\nwww2 age=5001ms", []string{"byAge"}, "www1"},
+		{"limit with a unit", "www1 age=500ms\nwww2 age=501ms", []string{"byAge 500ms"}, "www1"},
+		{"limit in fractional seconds", "www1 age=1500ms\nwww2 age=1501ms", []string{"byAge 1.5"}, "www1"},
+		{"includes the age of the sample", "www1 age=5s sample=2s\nwww2 age=5s", []string{"byAge 6"}, "www2"},
 		{
-			"beats are the member's own", "www1 age=7s interval=1s\nwww2 age=7s interval=2s\nwww3 age=12s interval=2s",
+			"limit in beats uses each member's interval", "www1 age=7s interval=1s\nwww2 age=7s interval=2s\nwww3 age=12s interval=2s",
 			[]string{"byAge 6b"},
 			"www2 www3",
 		},
 		{"self is never too old", "self www1 age=1h\nwww2 age=1h", []string{"byAge 6"}, "www1"},
-		{"self is never too old in beats either", "self www1 age=1h\nwww2 age=1h", []string{"byAge 6b"}, "www1"},
-		{"a physical has no beat and stays", "physical app1\nwww1 age=1h", []string{"byAge 6"}, "app1"},
-		{"a physical stays in beats, too", "physical app1\nwww1 age=1h", []string{"byAge 6b"}, "app1"},
-		{"a clock that went backwards makes nobody old", "www1 age=-1h", []string{"byAge 6"}, "www1"},
-		{"an interval of years overflows nothing", "www1 age=7s interval=2000000h", []string{"byAge 10000b"}, "www1"},
-		{"nobody is left of nobody", "", []string{"byAge 6"}, ""},
-		{"the order stays", "www1\nwww2 load=1 age=9s\nwww3 load=2\nwww4", []string{"byLoad", "byAge 6"}, "www1 www4 www3"},
+		{"self is never too old with a limit in beats", "self www1 age=1h\nwww2 age=1h", []string{"byAge 6b"}, "www1"},
+		{"keeps physicals, which send no beats", "physical app1\nwww1 age=1h", []string{"byAge 6"}, "app1"},
+		{"keeps physicals with a limit in beats", "physical app1\nwww1 age=1h", []string{"byAge 6b"}, "app1"},
+		{"keeps members after the clock goes backwards", "www1 age=-1h", []string{"byAge 6"}, "www1"},
+		{"huge interval does not overflow", "www1 age=7s interval=2000000h", []string{"byAge 10000b"}, "www1"},
+		{"empty farm", "", []string{"byAge 6"}, ""},
+		{"preserves the order", "www1\nwww2 load=1 age=9s\nwww3 load=2\nwww4", []string{"byLoad", "byAge 6"}, "www1 www4 www3"},
 	})
 }
 

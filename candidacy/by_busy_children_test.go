@@ -15,27 +15,27 @@ func TestByBusyChildren(t *testing.T) {
 			[]string{"byBusyChildren"},
 			"www2 www1",
 		},
-		{"busy ones of which only the status page tells", "www1 busy=3\nwww2 busy=1 inflight=2\nwww3 busy=1", []string{"byBusyChildren"}, "www3 www2 www1"},
+		{"busy count reported without a worker count", "www1 busy=3\nwww2 busy=1 inflight=2\nwww3 busy=1", []string{"byBusyChildren"}, "www3 www2 www1"},
 		{"equally busy ones keep their order", "www1 inflight=3\nwww2\nwww3 inflight=3\nwww4", []string{"byBusyChildren"}, "www2 www4 www1 www3"},
 		{"a bias favours self", "self www1 inflight=3\nwww2 inflight=2", []string{"byBusyChildren 2"}, "www1 www2"},
 		{"a bias does not favour others", "www1 inflight=3\nwww2 inflight=2", []string{"byBusyChildren 2"}, "www2 www1"},
 		{
-			"a physical counts with our own requests", "www1 inflight=2\nphysical app1 outstanding=3\nphysical app2 outstanding=1",
+			"a physical is ranked by outstanding requests", "www1 inflight=2\nphysical app1 outstanding=3\nphysical app2 outstanding=1",
 			[]string{"byBusyChildren"},
 			"app2 www1 app1",
 		},
 		{
-			"what a physical failed counts after byError", "physical app1 errors=2\nphysical app2 outstanding=1",
+			"errors of a physical count after byError", "physical app1 errors=2\nphysical app2 outstanding=1",
 			[]string{"byError 5s", "byBusyChildren"},
 			"app2 app1",
 		},
-		{"without byError it does not", "physical app1 errors=2\nphysical app2 outstanding=1", []string{"byBusyChildren"}, "app1 app2"},
-		{"what was predicted counts", "www1 predicted=2\nwww2 inflight=1\nwww3 workers=9 predicted=3", []string{"byBusyChildren"}, "www2 www1 www3"},
-		{"our own requests to a node do not count", "www1 inflight=1 outstanding=9\nwww2 inflight=2", []string{"byBusyChildren"}, "www1 www2"},
+		{"errors do not count without byError", "physical app1 errors=2\nphysical app2 outstanding=1", []string{"byBusyChildren"}, "app1 app2"},
+		{"predicted requests count", "www1 predicted=2\nwww2 inflight=1\nwww3 workers=9 predicted=3", []string{"byBusyChildren"}, "www2 www1 www3"},
+		{"outstanding requests to a node do not count", "www1 inflight=1 outstanding=9\nwww2 inflight=2", []string{"byBusyChildren"}, "www1 www2"},
 	})
 }
 
-// Requests begin and end while a chain runs: the result must stay whole.
+// Requests start while the chain sorts. No member may be lost or duplicated.
 func TestByBusyChildrenToleratesChangingMetrics(t *testing.T) {
 	f := candidacytest.Cluster("physical app1\nphysical app2\nphysical app3\nphysical app4")
 	done, stopped := make(chan struct{}), make(chan struct{})
@@ -53,7 +53,7 @@ func TestByBusyChildrenToleratesChangingMetrics(t *testing.T) {
 	req := candidacytest.Request(f)
 	for range 200 {
 		if got := sorted(selectFrom(req, "byBusyChildren")); !slices.Equal(got, []string{"app1", "app2", "app3", "app4"}) {
-			t.Errorf("left %q", got)
+			t.Errorf("got %q, want all four members", got)
 		}
 	}
 	close(done)

@@ -10,10 +10,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// manyRequests is how many are decided where chance decides.
+// manyRequests is the sample size for tests of random choices.
 const manyRequests = 4000
 
-// shares returns which part of many requests each member is chosen for, and fails if Explain disagrees.
+// shares returns the fraction of requests for which each member is chosen. It fails the test if
+// Explain disagrees with Select.
 func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
 	t.Helper()
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
@@ -29,7 +30,8 @@ func shares(t *testing.T, f *node.Farm, steps ...string) map[string]float64 {
 	return all
 }
 
-// checkShares tests that members are chosen for those parts of the requests, by five standard deviations.
+// checkShares checks that each member's fraction of the requests is within five standard deviations
+// of want.
 func checkShares(t *testing.T, f *node.Farm, want map[string]float64, steps ...string) {
 	t.Helper()
 	got := shares(t, f, steps...)
@@ -45,20 +47,20 @@ func TestByCapacity(t *testing.T) {
 		name, cluster string
 		want          map[string]float64
 	}{
-		{"slots and rate count alike", "www1 slots=4 mu=10\nwww2 slots=2 mu=20\nwww3 slots=2 mu=10", map[string]float64{"www1": 0.4, "www2": 0.4, "www3": 0.2}},
-		{"who has more slots gets more", "www1 slots=1 mu=5\nwww2 slots=9 mu=5", map[string]float64{"www1": 0.1, "www2": 0.9}},
-		{"a rate that is not known is the median", "www1 mu=10\nwww2\nwww3 mu=10", map[string]float64{"www1": 1. / 3, "www2": 1. / 3, "www3": 1. / 3}},
-		{"without any rate the slots count", "www1 slots=3\nwww2 slots=1", map[string]float64{"www1": 0.75, "www2": 0.25}},
-		{"a physical has the capacity in the file", "physical app1 capacity=3\nwww1 slots=1 mu=7", map[string]float64{"app1": 0.75, "www1": 0.25}},
-		{"a physical without one counts as one slot", "physical app1\nphysical app2 capacity=3", map[string]float64{"app1": 0.25, "app2": 0.75}},
-		{"its weight multiplies that", "physical app1 capacity=2 weight=1.5\nphysical app2 weight=3\nwww1 slots=2", map[string]float64{"app1": 0.375, "app2": 0.375, "www1": 0.25}},
-		{"requests under way do not count", "www1 inflight=99\nwww2", map[string]float64{"www1": 0.5, "www2": 0.5}},
+		{"share is slots times rate", "www1 slots=4 mu=10\nwww2 slots=2 mu=20\nwww3 slots=2 mu=10", map[string]float64{"www1": 0.4, "www2": 0.4, "www3": 0.2}},
+		{"more slots get more requests", "www1 slots=1 mu=5\nwww2 slots=9 mu=5", map[string]float64{"www1": 0.1, "www2": 0.9}},
+		{"unknown rate defaults to the median", "www1 mu=10\nwww2\nwww3 mu=10", map[string]float64{"www1": 1. / 3, "www2": 1. / 3, "www3": 1. / 3}},
+		{"only slots count if no rate is known", "www1 slots=3\nwww2 slots=1", map[string]float64{"www1": 0.75, "www2": 0.25}},
+		{"a physical uses its configured capacity", "physical app1 capacity=3\nwww1 slots=1 mu=7", map[string]float64{"app1": 0.75, "www1": 0.25}},
+		{"a physical without a capacity has one slot", "physical app1\nphysical app2 capacity=3", map[string]float64{"app1": 0.25, "app2": 0.75}},
+		{"weight multiplies the capacity", "physical app1 capacity=2 weight=1.5\nphysical app2 weight=3\nwww1 slots=2", map[string]float64{"app1": 0.375, "app2": 0.375, "www1": 0.25}},
+		{"in-flight requests do not count", "www1 inflight=99\nwww2", map[string]float64{"www1": 0.5, "www2": 0.5}},
 	} {
 		t.Run(row.name, func(t *testing.T) { checkShares(t, candidacytest.Cluster(row.cluster), row.want, "byCapacity") })
 	}
 }
 
-// Not only the first is drawn by weight: of those that are left, the next is.
+// Every position is drawn by weight from the remaining members, not only the first.
 func TestByCapacityShufflesAll(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=6\nwww2 slots=3\nwww3 slots=1")
 	second := map[string]int{}
@@ -67,7 +69,8 @@ func TestByCapacityShufflesAll(t *testing.T) {
 		got := ordered(t, f, seed, "byCapacity")
 		second[got[5:9]]++
 	}
-	// The second is www2 if www1 was the first and it came before www3, or the other way round.
+	// www2 is second if www1 is drawn first and www2 beats www3, or www3 is drawn first and www2
+	// beats www1.
 	want := 0.6*3/4 + 0.1*3/9
 	if got := float64(second["www2"]) / requests; math.Abs(got-want) > 5*math.Sqrt(want*(1-want)/requests) {
 		t.Errorf("www2 was the second for %.3f of the requests, want %.3f", got, want)
@@ -79,7 +82,7 @@ func TestByCapacityToleratesInvalidMetrics(t *testing.T) {
 	f.Members[1].Service.Mu = math.NaN()
 	f.Members[2].Service.Slots = math.Inf(1)
 	if got := sorted(selectFrom(candidacytest.Request(f), "byCapacity")); !slices.Equal(got, []string{"www1", "www2", "www3"}) {
-		t.Errorf("left %q", got)
+		t.Errorf("got %q, want all three members", got)
 	}
 	checkErrors(t, map[string]string{"byCapacity 1": `byCapacity: unexpected argument "1" (usage: byCapacity)`})
 }

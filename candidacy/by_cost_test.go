@@ -21,13 +21,13 @@ func TestByCost(t *testing.T) {
 			[]string{"byCost"},
 			"www2 www1",
 		},
-		{"a speed that is not known is taken for the highest", "www1 mem=50% load=2\nwww2 mem=50% load=3 speed=100", []string{"byCost"}, "www1 www2"},
-		{"memory that is not known counts as used", "www1 load=1\nwww2 mem=90% load=1", []string{"byCost"}, "www2 www1"},
-		{"what costs the same keeps its order", "www1 mem=50% load=9\nwww2 mem=50%\nwww3 mem=50% load=9", []string{"byCost"}, "www2 www1 www3"},
-		{"a request that was predicted counts as load", "www1 mem=50% predicted=2\nwww2 mem=50% load=1", []string{"byCost"}, "www2 www1"},
-		{"physicals come last, as they came", "physical b\nwww1 mem=99% load=99\nphysical a", []string{"byCost"}, "www1 b a"},
-		{"one alone stays", "www1", []string{"byCost"}, "www1"},
-		{"nobody is left of nobody", "", []string{"byCost"}, ""},
+		{"unknown speed defaults to the highest", "www1 mem=50% load=2\nwww2 mem=50% load=3 speed=100", []string{"byCost"}, "www1 www2"},
+		{"unknown memory counts as full", "www1 load=1\nwww2 mem=90% load=1", []string{"byCost"}, "www2 www1"},
+		{"equal costs keep their order", "www1 mem=50% load=9\nwww2 mem=50%\nwww3 mem=50% load=9", []string{"byCost"}, "www2 www1 www3"},
+		{"predicted requests count as load", "www1 mem=50% predicted=2\nwww2 mem=50% load=1", []string{"byCost"}, "www2 www1"},
+		{"physicals come last, in input order", "physical b\nwww1 mem=99% load=99\nphysical a", []string{"byCost"}, "www1 b a"},
+		{"single member", "www1", []string{"byCost"}, "www1"},
+		{"empty farm", "", []string{"byCost"}, ""},
 	})
 }
 
@@ -36,12 +36,12 @@ func TestByCost(t *testing.T) {
 func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
 	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {
-		t.Errorf("with a mark of 16 the order is %s", got)
+		t.Errorf("high-water mark 16: got order %s, want www3 www1 www2", got)
 	}
 	blind := candidacytest.Cluster(hosts)
 	blind.HighWater = 512
 	if got := ordered(t, blind, 1, "byCost"); got != "www3 www2 www1" {
-		t.Errorf("with a mark of 512 the order is %s, want that of the memory alone", got)
+		t.Errorf("high-water mark 512: got order %s, want www3 www2 www1 (by memory only)", got)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestByCostToleratesInvalidMetrics(t *testing.T) {
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	f.Members[2].Node.Stats.MemAvailable = math.MaxUint64
 	if got := ordered(t, f, 1, "byCost"); got != "www3 www4 www1 www2" {
-		t.Errorf("order %s", got)
+		t.Errorf("got order %s, want www3 www4 www1 www2", got)
 	}
 }
 

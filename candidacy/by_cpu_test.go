@@ -6,12 +6,12 @@ func TestByCPU(t *testing.T) {
 	checkRows(t, []row{
 		{"the most idle comes first", "www1 idle=10%\nwww2 idle=93%\nwww3 idle=50%", []string{"byCPU"}, "www2 www3 www1"},
 		{
-			"what was predicted takes a CPU each", "www1 idle=90% cpus=4 predicted=1\nwww2 idle=70%\nwww3 idle=100% predicted=1",
+			"each predicted request uses one CPU", "www1 idle=90% cpus=4 predicted=1\nwww2 idle=70%\nwww3 idle=100% predicted=1",
 			[]string{"byCPU"},
 			"www2 www1 www3",
 		},
 		{"equally idle ones keep their order", "www1 idle=10%\nwww2 idle=50%\nwww3 idle=10%", []string{"byCPU"}, "www2 www1 www3"},
-		{"physicals come last, as they came", "physical b\nphysical a\nwww1 idle=0%", []string{"byCPU"}, "www1 b a"},
+		{"physicals come last, in input order", "physical b\nphysical a\nwww1 idle=0%", []string{"byCPU"}, "www1 b a"},
 	})
 }
 

@@ -22,57 +22,58 @@ func TestByExpr(t *testing.T) {
 		physical app5 outstanding=2`
 	const all = "www1 www2 www3 www4 app5"
 	for _, row := range []struct{ name, step, want string }{
-		{"a condition keeps those for which it holds", `byExpr load1 / cpus < 2 && zone == "a"`, "www1"},
-		{"and may keep nobody", `byExpr load1 > 100`, ""},
-		{"or all", `byExpr true`, all},
+		{"a condition keeps matching members", `byExpr load1 / cpus < 2 && zone == "a"`, "www1"},
+		{"a condition can drop all members", `byExpr load1 > 100`, ""},
+		{"a condition can keep all members", `byExpr true`, all},
 		{"a number sorts, lowest first", `byExpr load1`, "www4 www2 www1 www3 app5"},
-		{"or highest first, with its sign turned", `byExpr -load1`, "www3 www1 www2 www4 app5"},
-		{"a number may be whole", `byExpr self ? 1 : 0`, "www2 www3 www4 app5 www1"},
-		{"the same number leaves the order", `byExpr 7`, all},
-		{"a whole and a broken number may stand for one another", `byExpr self ? 1 : 0.5`, "www2 www3 www4 app5 www1"},
-		{"a division by nothing comes last", `byExpr 1 / load1`, "www3 www1 www2 www4 app5"},
-		{"so does a negative one, which is no number", `byExpr load1 ** -0.5 * 0`, "www1 www2 www3 www4 app5"},
+		{"a negated number sorts highest first", `byExpr -load1`, "www3 www1 www2 www4 app5"},
+		{"integer result", `byExpr self ? 1 : 0`, "www2 www3 www4 app5 www1"},
+		{"a constant keeps the order", `byExpr 7`, all},
+		{"integers and floats can be mixed", `byExpr self ? 1 : 0.5`, "www2 www3 www4 app5 www1"},
+		{"division by zero sorts last", `byExpr 1 / load1`, "www3 www1 www2 www4 app5"},
+		{"NaN sorts last", `byExpr load1 ** -0.5 * 0`, "www1 www2 www3 www4 app5"},
 		{"minus infinity comes first", `byExpr -1 / load1`, "www4 www2 www1 www3 app5"},
 
-		{"what is not known condition is false", `byExpr load1 < 100`, "www1 www2 www3 www4"},
-		{"nor does the opposite", `byExpr load1 >= 0`, "www1 www2 www3 www4"},
-		{"only that it differs does", `byExpr load1 != 3`, "www2 www3 www4 app5"},
-		{"so that one may ask for it", `byExpr load1 != load1 or load1 < 2`, "www2 www4 app5"},
+		{"less-than is false for an unknown metric", `byExpr load1 < 100`, "www1 www2 www3 www4"},
+		{"greater-or-equal is false for an unknown metric", `byExpr load1 >= 0`, "www1 www2 www3 www4"},
+		{"not-equal is true for an unknown metric", `byExpr load1 != 3`, "www2 www3 www4 app5"},
+		{"self-comparison detects an unknown metric", `byExpr load1 != load1 or load1 < 2`, "www2 www4 app5"},
 
-		{"the name", `byExpr name startsWith "www" and not (name endsWith "3")`, "www1 www2 www4"},
-		{"by a pattern", `byExpr name matches "^(www[24]|app)"`, "www2 www4 app5"},
-		{"the zone, of which a physical has none", `byExpr zone == ""`, "www4 app5"},
-		{"a list of texts", `byExpr zone in ["b", ""]`, "www2 www4 app5"},
-		{"and who is not in it", `byExpr zone not in ["b", ""]`, "www1 www3"},
-		{"a list of numbers", `byExpr cpus in [1, 2]`, "www2 www4"},
+		{"member name", `byExpr name startsWith "www" and not (name endsWith "3")`, "www1 www2 www4"},
+		{"regular expression", `byExpr name matches "^(www[24]|app)"`, "www2 www4 app5"},
+		{"a physical has no zone", `byExpr zone == ""`, "www4 app5"},
+		{"in a list of strings", `byExpr zone in ["b", ""]`, "www2 www4 app5"},
+		{"not in a list of strings", `byExpr zone not in ["b", ""]`, "www1 www3"},
+		{"in a list of numbers", `byExpr cpus in [1, 2]`, "www2 www4"},
 		{"self", `byExpr not self`, "www2 www3 www4 app5"},
-		{"the age, in seconds", `byExpr age > 2.5`, "www3"},
-		{"own requests under way", `byExpr outstanding`, "www1 www4 www3 app5 www2"},
-		{"for each slot", `byExpr (outstanding + 1) / slots`, "www1 www4 www3 app5 www2"},
-		{"the requests that were announced", `byExpr in_flight == 1`, "www1"},
+		{"age in seconds", `byExpr age > 2.5`, "www3"},
+		{"outstanding requests", `byExpr outstanding`, "www1 www4 www3 app5 www2"},
+		{"outstanding requests per slot", `byExpr (outstanding + 1) / slots`, "www1 www4 www3 app5 www2"},
+		{"announced in-flight requests", `byExpr in_flight == 1`, "www1"},
 		{"functions", `byExpr max(round(load1 / 2), 1, abs(-1))`, "www2 www4 www1 www3 app5"},
-		{"a name of one's own", `byExpr let x = load1 / cpus; x < 1 && x > 0`, "www1 www2"},
-		{"the method", `byExpr method == "GET" ? load1 < 2 : true`, "www2 www4"},
-		{"the host", `byExpr host == "www.example.com" and self`, "www1"},
-		{"the path", `byExpr path == "/" and self`, "www1"},
-		{"the client", `byExpr client startsWith "192.0.2." and self`, "www1"},
-		{"quotes and spaces stay as they are", `byExpr name == "a  b" || zone == 'b'`, "www2"},
-		{"a remark", "byExpr self /* this host */ // only", "www1"},
-		{"another host's number is shifted", `byExpr load1 - (self ? 3 : 0)`, "www1 www4 www2 www3 app5"},
+		{"let variable", `byExpr let x = load1 / cpus; x < 1 && x > 0`, "www1 www2"},
+		{"request method", `byExpr method == "GET" ? load1 < 2 : true`, "www2 www4"},
+		{"request host", `byExpr host == "www.example.com" and self`, "www1"},
+		{"request path", `byExpr path == "/" and self`, "www1"},
+		{"client address", `byExpr client startsWith "192.0.2." and self`, "www1"},
+		{"quotes and spaces are preserved", `byExpr name == "a  b" || zone == 'b'`, "www2"},
+		{"comments", "byExpr self /* this host */ // only", "www1"},
+		{"bias for self", `byExpr load1 - (self ? 3 : 0)`, "www1 www4 www2 www3 app5"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := runOn(candidacytest.Cluster(farm), row.step); got != row.want {
-				t.Errorf("%s leaves %q, want %q", row.step, got, row.want)
+				t.Errorf("%s: got %q, want %q", row.step, got, row.want)
 			}
-			got := selectFrom(candidacytest.Request(candidacytest.Cluster(farm)), row.step) // by its First, if it has one
+			got := selectFrom(candidacytest.Request(candidacytest.Cluster(farm)), row.step) // uses the step's First function, if any
 			if first, _, _ := strings.Cut(row.want, " "); len(got) > 0 && got[0].Name != first || len(got) == 0 && first != "" {
-				t.Errorf("%s brings %q forward, want %q", row.step, candidacytest.Names(got), first)
+				t.Errorf("%s: Select returned %q, want %q first", row.step, candidacytest.Names(got), first)
 			}
 		})
 	}
 }
 
-// runOn returns the names of those that a step leaves of a farm's candidates, all in order.
+// runOn calls the step's Run function on the farm's candidates and returns the resulting names in
+// order.
 func runOn(f *node.Farm, step string) string {
 	req := candidacytest.Request(f)
 	run := candidacytest.Step(candidacy.Builtin(), step).Run
@@ -93,7 +94,7 @@ func TestByExprReadsLabels(t *testing.T) {
 		`byExpr has("gpu") || ("rack" | has())`: "www1 www2",
 	} {
 		if got := runOn(f, step); got != want {
-			t.Errorf("%s leaves %q, want %q", step, got, want)
+			t.Errorf("%s: got %q, want %q", step, got, want)
 		}
 	}
 }
@@ -119,7 +120,7 @@ func TestByExprReadsPushedStats(t *testing.T) {
 		`byExpr has("stat") or label("stat") != "" or stat('queue') == 1`: "app2",
 	} {
 		if got := runOn(f, step); got != want {
-			t.Errorf("%s leaves %q, want %q", step, got, want)
+			t.Errorf("%s: got %q, want %q", step, got, want)
 		}
 	}
 	for _, step := range []string{`byExpr stat("queue") < 3`, `byExpr stat("queue") / slots + outstanding`} {
@@ -184,7 +185,8 @@ func TestByExprRejectsInvalidExpressions(t *testing.T) {
 	checkErrors(t, full)
 }
 
-// What holds for a whole snapshot is found out once for all requests; what does not is not.
+// A condition that depends only on the snapshot is evaluated once for all requests. Other
+// expressions are evaluated per request.
 func TestByExprIsPrecomputedWhenPossible(t *testing.T) {
 	for step, want := range map[string]candidacy.Ahead{
 		`byExpr load1 < 2 && zone == "a" && has("gpu")`: candidacy.Once,
@@ -197,7 +199,7 @@ func TestByExprIsPrecomputedWhenPossible(t *testing.T) {
 		`byExpr load1`:           candidacy.Never,
 	} {
 		if got := candidacytest.Step(candidacy.Builtin(), step).Ahead; got != want {
-			t.Errorf("%s: ahead %v, want %v", step, got, want)
+			t.Errorf("%s: Ahead = %v, want %v", step, got, want)
 		}
 	}
 }
@@ -217,15 +219,15 @@ func TestByExprDetectsHerding(t *testing.T) {
 		`byExpr 1`:                         false,
 	} {
 		if got := candidacytest.Step(candidacy.Builtin(), step).Sorts; got != want {
-			t.Errorf("%s: sorts by what all hear alike: %v, want %v", step, got, want)
+			t.Errorf("%s: Sorts = %v, want %v", step, got, want)
 		}
 	}
 }
 
-// The library makes an interface of each number that it loads or computes. A condition that holds for a whole snapshot costs a
-// request nothing.
+// The expression library allocates an interface value for each number that it loads or computes. A
+// condition that depends only on the snapshot costs nothing per request.
 func TestByExprAllocatesLittle(t *testing.T) {
-	for step, most := range map[string]float64{
+	for step, limit := range map[string]float64{
 		`byExpr load1 / cpus`:                2 * 100,
 		`byExpr load1`:                       100,
 		`byExpr stat("queue")`:               100,
@@ -233,18 +235,18 @@ func TestByExprAllocatesLittle(t *testing.T) {
 		`byExpr load1 / cpus < 2`:            0,
 	} {
 		c := candidacytest.Chain(candidacy.Builtin(), step)
-		f := hundred()
+		f := hundredMembers()
 		c.Prepare(f, candidacytest.Now())
 		req := candidacytest.Request(f)
 		buf := make([]*node.Member, 0, len(f.Candidates)+1)
 		n := testing.AllocsPerRun(20, func() { c.Select(req, c.AppendCandidates(buf, req, nil)) })
-		if n > most && !raceDetector() {
-			t.Errorf("%s allocates %v times for a hundred candidates, want at most %v", step, n, most)
+		if n > limit && !raceDetector() {
+			t.Errorf("%s allocates %v times for a hundred candidates, want at most %v", step, n, limit)
 		}
 	}
 }
 
-// An expression decides for many requests at once, and knows each one's own.
+// Concurrent evaluations of one expression must each see their own request.
 func TestByExprConcurrent(t *testing.T) {
 	c := candidacytest.Chain(candidacy.Builtin(), `byExpr name == host ? 0 : 1`)
 	f := candidacytest.Cluster(nodes(8))
@@ -255,7 +257,7 @@ func TestByExprConcurrent(t *testing.T) {
 				req := candidacytest.Request(f)
 				req.Host = m.Name
 				if got := c.Select(req, candidacy.AppendCandidates(nil, req, nil)); got[0] != m {
-					t.Errorf("the host %s goes to %s", m.Name, got[0].Name)
+					t.Errorf("request for host %s: got member %s, want the member of that name", m.Name, got[0].Name)
 				}
 			}
 		})
@@ -263,7 +265,7 @@ func TestByExprConcurrent(t *testing.T) {
 	wg.Wait()
 }
 
-// Figures of which nothing sensible was announced do no harm, whatever is done with them.
+// NaN and infinite metrics must not break any operator.
 func TestByExprToleratesInvalidMetrics(t *testing.T) {
 	steps := []string{
 		`byExpr load1 / cpus * 0 + mu ** -load1`, `byExpr min(load1, mu) < max(cpus, -load1)`, `byExpr round(load1) == floor(mu)`,
@@ -277,7 +279,7 @@ func TestByExprToleratesInvalidMetrics(t *testing.T) {
 		}
 		for _, s := range steps {
 			if got := selectFrom(candidacytest.Request(f), s); len(got) > 3 {
-				t.Fatalf("%s leaves %s", s, candidacytest.Names(got))
+				t.Fatalf("%s: got %s, want at most 3 members", s, candidacytest.Names(got))
 			}
 		}
 	})
@@ -297,7 +299,7 @@ func FuzzByExpr(f *testing.F) {
 		step, err := candidacy.Builtin().Step("byExpr " + text)
 		if err != nil {
 			if strings.ContainsAny(err.Error(), "\r") || len(err.Error()) > 8<<10 {
-				t.Errorf("the error of %q is %q", text, err)
+				t.Errorf("%q: error is too long or has a carriage return: %q", text, err)
 			}
 			return
 		}
@@ -308,7 +310,7 @@ func FuzzByExpr(f *testing.F) {
 		}
 		out := step.Run(req, in)
 		if step.First != nil && len(out) != len(farm.Candidates) {
-			t.Errorf("%q is a number and leaves %s", text, candidacytest.Names(out))
+			t.Errorf("numeric expression %q dropped members: got %s", text, candidacytest.Names(out))
 		}
 	})
 }
@@ -318,7 +320,7 @@ func BenchmarkByExpr(b *testing.B) {
 		`load1 / cpus < 2 && zone == "a"`, `load1 / cpus`, `load1`, `outstanding < 3`, `name matches "^www0[0-4]"`, `stat("queue")`,
 	} {
 		b.Run(text, func(b *testing.B) {
-			f := hundred()
+			f := hundredMembers()
 			c := candidacytest.Chain(candidacy.Builtin(), "byExpr "+text)
 			req := candidacytest.Request(f)
 			buf := make([]*node.Member, 0, len(f.Candidates)+1)

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// chosenFor returns who is chosen for each of many paths, by path.
+// chosenFor returns the name of the member chosen for each of the given number of paths.
 func chosenFor(f *node.Farm, paths int) map[string]string {
 	c := candidacytest.Chain(candidacy.Builtin(), "byHash path")
 	out := map[string]string{}
@@ -29,12 +29,12 @@ func chosenFor(f *node.Farm, paths int) map[string]string {
 func TestByHashDistributesKeysEvenly(t *testing.T) {
 	const paths, members = 8000, 8
 	count := map[string]int{}
-	for _, name := range chosenFor(candidacytest.Cluster(many(members)), paths) {
+	for _, name := range chosenFor(candidacytest.Cluster(identicalNodes(members)), paths) {
 		count[name]++
 	}
 	for name, n := range count {
 		if diff := math.Abs(float64(n) - paths/members); diff > 5*math.Sqrt(paths/members) {
-			t.Errorf("%s has %d of %d keys", name, n, paths)
+			t.Errorf("%s has %d of %d keys, want an even share", name, n, paths)
 		}
 	}
 	if len(count) != members {
@@ -43,7 +43,7 @@ func TestByHashDistributesKeysEvenly(t *testing.T) {
 }
 
 func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
-	f := candidacytest.Cluster(many(8))
+	f := candidacytest.Cluster(identicalNodes(8))
 	before := chosenFor(f, 4000)
 	gone := f.Candidates[3].Name
 	f.Candidates = slices.Delete(slices.Clone(f.Candidates), 3, 4)
@@ -53,23 +53,24 @@ func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
 		case name == gone:
 			now[after[path]]++
 		case after[path] != name:
-			t.Fatalf("%s moved from %s to %s, and %s went", path, name, after[path], gone)
+			t.Fatalf("%s moved from %s to %s although only %s was removed", path, name, after[path], gone)
 		}
 	}
 	if len(now) != 7 {
-		t.Errorf("the keys of %s went to %v, want to each of the others", gone, now)
+		t.Errorf("keys of %s moved to %v, want all 7 other members", gone, now)
 	}
 }
 
 func TestByHashIsTheSameOnEveryHost(t *testing.T) {
-	// The order, and with it where a key lives, is part of what agents of several versions must agree on.
+	// Agents of all versions must agree on the order, because it determines which member gets a
+	// key.
 	f := candidacytest.Cluster("www1\nwww2\nwww3\nphysical app1")
 	if got := ordered(t, f, 1, "byHash path"); got != ordered(t, f, 2, "byRandom", "byHash path") {
-		t.Errorf("the order before has a say: %s", got)
+		t.Errorf("result depends on the input order: %s", got)
 	}
 	const want = "app1 www2 www3 www1"
 	if got := ordered(t, f, 1, "byHash host"); got != want {
-		t.Errorf("www.example.com goes to %s, want %s", got, want)
+		t.Errorf("www.example.com: got order %s, want %s", got, want)
 	}
 }
 
@@ -83,21 +84,21 @@ func TestByHashKeys(t *testing.T) {
 		a, b       candidacy.Request
 		same       bool
 	}{
-		{"another path is another key", "byHash path", candidacy.Request{Path: "/a"}, candidacy.Request{Path: "/b"}, false},
-		{"a path is one key for all clients", "byHash path", candidacy.Request{Path: "/a", Client: client("192.0.2.1")}, candidacy.Request{Path: "/a", Client: client("192.0.2.2")}, true},
-		{"another host is another key", "byHash host", candidacy.Request{Host: "a"}, candidacy.Request{Host: "b"}, false},
-		{"another client is another key", "byHash client", candidacy.Request{Client: client("192.0.2.1")}, candidacy.Request{Client: client("192.0.2.2")}, false},
-		{"a client is the same in IPv6", "byHash client", candidacy.Request{Client: client("192.0.2.1")}, candidacy.Request{Client: client("::ffff:192.0.2.1")}, true},
-		{"another cookie is another key", "byHash cookie:sid", candidacy.Request{Fields: fields("sid=1", "")}, candidacy.Request{Fields: fields("sid=2", "")}, false},
+		{"different paths", "byHash path", candidacy.Request{Path: "/a"}, candidacy.Request{Path: "/b"}, false},
+		{"same path from different clients", "byHash path", candidacy.Request{Path: "/a", Client: client("192.0.2.1")}, candidacy.Request{Path: "/a", Client: client("192.0.2.2")}, true},
+		{"different hosts", "byHash host", candidacy.Request{Host: "a"}, candidacy.Request{Host: "b"}, false},
+		{"different clients", "byHash client", candidacy.Request{Client: client("192.0.2.1")}, candidacy.Request{Client: client("192.0.2.2")}, false},
+		{"IPv4-mapped client equals the IPv4 client", "byHash client", candidacy.Request{Client: client("192.0.2.1")}, candidacy.Request{Client: client("::ffff:192.0.2.1")}, true},
+		{"different cookie values", "byHash cookie:sid", candidacy.Request{Fields: fields("sid=1", "")}, candidacy.Request{Fields: fields("sid=2", "")}, false},
 		{"other cookies do not matter", "byHash cookie:sid", candidacy.Request{Fields: fields("sid=1; x=1", "")}, candidacy.Request{Fields: fields("x=2; sid=1", "")}, true},
 		{"the first cookie counts", "byHash cookie:sid", candidacy.Request{Fields: fields("sid=1; sid=2", "")}, candidacy.Request{Fields: fields("sid=1", "")}, true},
-		{"another argument is another key", "byHash query:q", candidacy.Request{Fields: fields("", "q=1")}, candidacy.Request{Fields: fields("", "q=2")}, false},
-		{"other arguments do not matter", "byHash query:q", candidacy.Request{Fields: fields("", "q=1")}, candidacy.Request{Fields: fields("", "p=3&q=1")}, true},
-		{"a cookie and an argument are the same key", "byHash query:q", candidacy.Request{Fields: fields("q=2", "q=1")}, candidacy.Request{Fields: fields("", "q=1")}, true},
-		{"a field is read in any case", "byHash header:x-user", candidacy.Request{Fields: fields("", "")}, candidacy.Request{Fields: fields("a=b", "")}, true},
+		{"different query values", "byHash query:q", candidacy.Request{Fields: fields("", "q=1")}, candidacy.Request{Fields: fields("", "q=2")}, false},
+		{"other query parameters do not matter", "byHash query:q", candidacy.Request{Fields: fields("", "q=1")}, candidacy.Request{Fields: fields("", "p=3&q=1")}, true},
+		{"a cookie of the same name does not affect a query key", "byHash query:q", candidacy.Request{Fields: fields("q=2", "q=1")}, candidacy.Request{Fields: fields("", "q=1")}, true},
+		{"header name is case-insensitive", "byHash header:x-user", candidacy.Request{Fields: fields("", "")}, candidacy.Request{Fields: fields("a=b", "")}, true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			f := candidacytest.Cluster(many(40))
+			f := candidacytest.Cluster(identicalNodes(40))
 			order := func(req candidacy.Request) string {
 				r := candidacytest.Request(f)
 				r.Path, r.Host, r.Client, r.Fields = req.Path, req.Host, req.Client, req.Fields
@@ -105,24 +106,24 @@ func TestByHashKeys(t *testing.T) {
 			}
 			a, b := order(row.a), order(row.b)
 			if a == candidacytest.Names(f.Candidates) {
-				t.Error("the order is as it was: no key was found")
+				t.Error("order is unchanged: the step found no key")
 			}
 			if (a == b) != row.same {
-				t.Errorf("%s\n%s", a, b)
+				t.Errorf("got orders\n%s\n%s\nwant equal = %v", a, b, row.same)
 			}
 		})
 	}
 }
 
 func TestByHashWithoutAKeyLeavesTheOrder(t *testing.T) {
-	f := candidacytest.Cluster(many(40))
+	f := candidacytest.Cluster(identicalNodes(40))
 	for _, step := range []string{
 		"byHash path", "byHash host", "byHash client", "byHash cookie:sid", "byHash query:q", "byHash header:X-User", "byHash header:empty",
 	} {
 		for _, fields := range []candidacy.Fields{nil, candidacytest.Fields{Cookie: []string{"sid="}, Args: "q=&q=2", Fields: http.Header{"Empty": {""}}}} {
 			req := &candidacy.Request{Fields: fields, Now: candidacytest.Now(), Rand: candidacytest.Rand(1), Farm: f}
 			if got := selectFrom(req, step); !slices.Equal(got, f.Candidates) {
-				t.Errorf("%s, of a request with the fields %v, makes %s", step, fields, candidacytest.Names(got))
+				t.Errorf("%s with request fields %v: got order %s, want it unchanged", step, fields, candidacytest.Names(got))
 			}
 		}
 	}

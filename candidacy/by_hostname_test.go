@@ -8,14 +8,14 @@ import (
 func TestByHostname(t *testing.T) {
 	const mixed = "alpha1\nsun2\nwww3\nphysical wwwapp"
 	checkRows(t, []row{
-		{"a part of the name is enough", mixed, []string{"byHostname ww"}, "www3 wwwapp"},
-		{"alternatives are as in POSIX", mixed, []string{"byHostname (sun|alpha)"}, "alpha1 sun2"},
-		{"anchors hold it to an end", mixed, []string{"byHostname ^www[0-9]+$"}, "www3"},
-		{"POSIX classes are known", mixed, []string{"byHostname [[:alpha:]]2"}, "sun2"},
-		{"upper and lower case differ", mixed, []string{"byHostname WWW"}, ""},
-		{"but need not", mixed, []string{"byHostname (?i)WWW"}, "www3 wwwapp"},
-		{"nothing that matches leaves nobody", mixed, []string{"byHostname none"}, ""},
-		{"the order stays", "www1 load=2\nwww2 load=1\ndb load=0", []string{"byLoad", "byHostname www"}, "www2 www1"},
+		{"matches a substring", mixed, []string{"byHostname ww"}, "www3 wwwapp"},
+		{"alternation", mixed, []string{"byHostname (sun|alpha)"}, "alpha1 sun2"},
+		{"anchors", mixed, []string{"byHostname ^www[0-9]+$"}, "www3"},
+		{"POSIX character classes", mixed, []string{"byHostname [[:alpha:]]2"}, "sun2"},
+		{"case-sensitive by default", mixed, []string{"byHostname WWW"}, ""},
+		{"case-insensitive with a flag", mixed, []string{"byHostname (?i)WWW"}, "www3 wwwapp"},
+		{"no match", mixed, []string{"byHostname none"}, ""},
+		{"preserves the order", "www1 load=2\nwww2 load=1\ndb load=0", []string{"byLoad", "byHostname www"}, "www2 www1"},
 	})
 }
 

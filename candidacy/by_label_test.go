@@ -8,16 +8,16 @@ import (
 func TestByLabel(t *testing.T) {
 	const farm = "www1 label=disk=ssd label=gpu\nwww2 label=disk=hdd\nwww3\nwww4 label=disk\nphysical app1"
 	checkRows(t, []row{
-		{"those that carry it stay", farm, []string{"byLabel disk"}, "www1 www2 www4"},
-		{"the value may be given", farm, []string{"byLabel disk=ssd"}, "www1"},
-		{"the value may be none", farm, []string{"byLabel disk="}, "www4"},
-		{"a label without a value is one", farm, []string{"byLabel gpu"}, "www1"},
-		{"a part of a key is none", farm, []string{"byLabel dis"}, ""},
-		{"upper and lower case differ", farm, []string{"byLabel GPU"}, ""},
-		{"nobody that carries it leaves nobody", farm, []string{"byLabel none"}, ""},
-		{"a physical carries those of the file", "www1\nphysical app1 labels=gpu,disk=ssd\nphysical app2 label=disk=hdd", []string{"byLabel disk=ssd"}, "app1"},
-		{"beside nodes", "www1 label=gpu\nphysical app1 labels=gpu,disk=ssd\nphysical app2 label=disk", []string{"byLabel gpu"}, "www1 app1"},
-		{"the order stays", "www1 label=a load=2\nwww2 label=a load=1\nwww3", []string{"byLoad", "byLabel a"}, "www2 www1"},
+		{"keeps members with the key", farm, []string{"byLabel disk"}, "www1 www2 www4"},
+		{"key and value", farm, []string{"byLabel disk=ssd"}, "www1"},
+		{"empty value", farm, []string{"byLabel disk="}, "www4"},
+		{"label without a value", farm, []string{"byLabel gpu"}, "www1"},
+		{"a key prefix does not match", farm, []string{"byLabel dis"}, ""},
+		{"keys are case-sensitive", farm, []string{"byLabel GPU"}, ""},
+		{"no member has the label", farm, []string{"byLabel none"}, ""},
+		{"configured labels of physicals", "www1\nphysical app1 labels=gpu,disk=ssd\nphysical app2 label=disk=hdd", []string{"byLabel disk=ssd"}, "app1"},
+		{"physicals and nodes", "www1 label=gpu\nphysical app1 labels=gpu,disk=ssd\nphysical app2 label=disk", []string{"byLabel gpu"}, "www1 app1"},
+		{"preserves the order", "www1 label=a load=2\nwww2 label=a load=1\nwww3", []string{"byLoad", "byLabel a"}, "www2 www1"},
 	})
 	const usage = " (usage: byLabel KEY[=VALUE])"
 	long := strings.Repeat("k", 33)

@@ -20,13 +20,13 @@ func TestByLoad(t *testing.T) {
 		{"a bias does not favour others", "www1 load=0.7\nwww2 load=0.3", []string{"byLoad 0.5"}, "www2 www1"},
 		{"too small a bias changes nothing", "self www1 load=0.9\nwww2 load=0.3", []string{"byLoad 0.5"}, "www2 www1"},
 		{"without a bias self is like the others", "self www1 load=0.7\nwww2 load=0.3", []string{"byLoad"}, "www2 www1"},
-		{"what was predicted counts", "www1 load=1 predicted=2\nwww2 load=2.5\nwww3 predicted=4", []string{"byLoad"}, "www2 www1 www3"},
-		{"beside the bias", "self www1 load=1 predicted=2\nwww2 load=2.7", []string{"byLoad 0.5"}, "www1 www2"},
+		{"predicted requests count", "www1 load=1 predicted=2\nwww2 load=2.5\nwww3 predicted=4", []string{"byLoad"}, "www2 www1 www3"},
+		{"predicted requests and bias combine", "self www1 load=1 predicted=2\nwww2 load=2.7", []string{"byLoad 0.5"}, "www1 www2"},
 		{"CPUs do not count", "www1 load=3 cpus=8\nwww2 load=2 cpus=1", []string{"byLoad"}, "www2 www1"},
 		{
-			"physicals come last, as they came", "www1 load=99\nphysical b\nphysical a", []string{"byLoad"}, "www1 b a",
+			"physicals come last, in input order", "www1 load=99\nphysical b\nphysical a", []string{"byLoad"}, "www1 b a",
 		},
-		{"nobody is left of nobody", "", []string{"byLoad"}, ""},
+		{"empty farm", "", []string{"byLoad"}, ""},
 	})
 }
 
@@ -34,7 +34,7 @@ func TestNaNLoadSortsLast(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 load=5")
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	if got := candidacytest.Names(selectFrom(candidacytest.Request(f), "byLoad")); got != "www2 www1" {
-		t.Errorf("order %s", got)
+		t.Errorf("got order %s, want www2 www1", got)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestSortLargeFarm(t *testing.T) {
 	want := slices.Clone(f.Candidates)
 	slices.Reverse(want)
 	if got := ordered(t, f, 1, "byLoad"); got != candidacytest.Names(want) {
-		t.Errorf("order %s", got)
+		t.Errorf("got order %s, want the reverse of the input", got)
 	}
 }
 
@@ -56,10 +56,10 @@ func TestSortsIsSetOnlyForSharedMetrics(t *testing.T) {
 		step := candidacytest.Step(candidacy.Builtin(), s.Example)
 		want := slices.Contains([]string{"byLoad", "byCPU", "byBusyChildren", "byCost", "byStat"}, s.Name)
 		if step.Sorts != want {
-			t.Errorf("%s: Sorts is %v", s.Name, step.Sorts)
+			t.Errorf("%s: Sorts = %v, want %v", s.Name, step.Sorts, want)
 		}
 		if got := candidacytest.Chain(candidacy.Builtin(), "byRandom", s.Example).Sorts(); got != want {
-			t.Errorf("a chain with %s: Sorts is %v", s.Name, got)
+			t.Errorf("chain with %s: Sorts() = %v, want %v", s.Name, got, want)
 		}
 	}
 }
@@ -88,9 +88,9 @@ func Example_byLoad() {
 	//   app1 (load unknown)
 }
 
-// BenchmarkSort sorts as many as a big cluster has, without the window that usually comes before.
+// BenchmarkSort sorts a large cluster without the usual byLogWindow step before it.
 func BenchmarkSort(b *testing.B) {
-	f := hundred()
+	f := hundredMembers()
 	req := candidacytest.Request(f)
 	c := candidacytest.Chain(candidacy.Builtin(), "byRandom", "byLoad")
 	in := make([]*node.Member, 0, 101)

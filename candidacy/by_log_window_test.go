@@ -16,7 +16,7 @@ func TestByLogWindowKeepsTheLogarithm(t *testing.T) {
 			f := candidacytest.Cluster(nodes(n))
 			got := selectFrom(candidacytest.Request(f), "byLogWindow")
 			if !slices.Equal(got, f.Candidates[:want]) {
-				t.Errorf("kept %q of %q", candidacytest.Names(got), candidacytest.Names(f.Candidates))
+				t.Errorf("got %q of %q, want the first %d", candidacytest.Names(got), candidacytest.Names(f.Candidates), want)
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 	"backhand/candidacy/candidacytest"
 )
 
-// nodes returns the text of n nodes, www1 to wwwN.
+// nodes returns a cluster description with n nodes, www1 to wwwN.
 func nodes(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -23,7 +23,7 @@ func TestByRandomKeepsAll(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 9} {
 		req := candidacytest.Request(candidacytest.Cluster(nodes(n)))
 		if got, want := sorted(selectFrom(req, "byRandom")), sorted(req.Farm.Members); !slices.Equal(got, want) {
-			t.Errorf("of %q it makes %q", want, got)
+			t.Errorf("input %q: got %q, want the same members", want, got)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestByRandomIsUniform(t *testing.T) {
 	}
 	for order, n := range count {
 		if n < each*85/100 || n > each*115/100 { // more than five standard deviations
-			t.Errorf("%s came %d times of %d", order, n, 6*each)
+			t.Errorf("order %s occurred %d of %d times, want about one sixth", order, n, 6*each)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestByRandomBreaksTies(t *testing.T) {
 		first[selectFrom(req, "byRandom", "byLoad")[0].Name]++
 	}
 	if len(first) != 3 || first["www4"] > 0 {
-		t.Errorf("first were %v, want each of the three that are idle", first)
+		t.Errorf("got first choices %v, want only and all of the three idle members", first)
 	}
 }
 

@@ -11,18 +11,18 @@ import (
 func TestBySlowStart(t *testing.T) {
 	for _, row := range []struct {
 		name, cluster, step string
-		want                map[string]float64 // for which part of the requests it is left
+		want                map[string]float64 // fraction of requests for which each member is kept
 	}{
-		{"a newcomer is there for its part of the time", "www1\nwww2 since=3s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.1}},
-		{"later it is there more often", "www1\nwww2 since=24s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.8}},
-		{"after that time it is there always", "www1\nwww2 since=30s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 1}},
-		{"at the very first it is not there", "www1\nwww2 since=0s", "bySlowStart 30s", map[string]float64{"www1": 1}},
-		{"without an argument it is half a minute", "www1\nwww2 since=15s", "bySlowStart", map[string]float64{"www1": 1, "www2": 0.5}},
+		{"new member is kept in proportion to its age", "www1\nwww2 since=3s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.1}},
+		{"older member is kept more often", "www1\nwww2 since=24s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 0.8}},
+		{"always kept after the duration", "www1\nwww2 since=30s", "bySlowStart 30s", map[string]float64{"www1": 1, "www2": 1}},
+		{"never kept at age zero", "www1\nwww2 since=0s", "bySlowStart 30s", map[string]float64{"www1": 1}},
+		{"default duration is 30 seconds", "www1\nwww2 since=15s", "bySlowStart", map[string]float64{"www1": 1, "www2": 0.5}},
 		{"a bare number is in seconds", "www1\nwww2 since=15s", "bySlowStart 60", map[string]float64{"www1": 1, "www2": 0.25}},
-		{"a physical may be new, too", "www1\nphysical app1 since=15s", "bySlowStart", map[string]float64{"www1": 1, "app1": 0.5}},
-		{"one alone is always there", "www1 since=0s", "bySlowStart", map[string]float64{"www1": 1}},
+		{"new physical", "www1\nphysical app1 since=15s", "bySlowStart", map[string]float64{"www1": 1, "app1": 0.5}},
+		{"the only member is always kept", "www1 since=0s", "bySlowStart", map[string]float64{"www1": 1}},
 		{"if all are new, all stay", "www1 since=0s\nwww2 since=0s", "bySlowStart", map[string]float64{"www1": 1, "www2": 1}},
-		{ // each alone for a quarter, both for a quarter, and both where neither would be left
+		{ // 1/4 each: only www1, only www2, both, neither (which keeps both)
 			"if all would be dropped, all stay", "www1 since=15s\nwww2 since=15s", "bySlowStart",
 			map[string]float64{"www1": 0.75, "www2": 0.75},
 		},
@@ -38,7 +38,7 @@ func TestBySlowStart(t *testing.T) {
 			}
 			for _, m := range req.Farm.Members {
 				if diff := left[m.Name] - row.want[m.Name]; diff > 0.04 || diff < -0.04 { // five standard deviations
-					t.Errorf("%s is left for %.3f of the requests, want %.3f", m.Name, left[m.Name], row.want[m.Name])
+					t.Errorf("%s is kept for %.3f of the requests, want %.3f", m.Name, left[m.Name], row.want[m.Name])
 				}
 			}
 		})

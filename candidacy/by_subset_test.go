@@ -10,8 +10,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// many returns the text of a cluster of so many nodes.
-func many(n int) string {
+// identicalNodes returns a cluster description with n nodes of equal capacity.
+func identicalNodes(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "www%05d slots=4 mu=10\n", i)
@@ -19,20 +19,20 @@ func many(n int) string {
 	return b.String()
 }
 
-// subset returns who is left by bySubset for a front.
+// subset returns the members that step keeps on a front with the given ID and traffic share.
 func subset(f *node.Farm, front uint64, share float64, step string) []*node.Member {
 	f.Front, f.Share = front, share
 	return selectFrom(candidacytest.Request(f), step)
 }
 
 func TestBySubset(t *testing.T) {
-	f := candidacytest.Cluster(many(200))
+	f := candidacytest.Cluster(identicalNodes(200))
 	a, b := subset(f, 1, 0.001, "bySubset 64"), subset(f, 2, 0.001, "bySubset 64")
 	if len(a) != 64 || len(b) != 64 {
-		t.Fatalf("%d and %d of 200, want 64", len(a), len(b))
+		t.Fatalf("got subsets of %d and %d members, want 64", len(a), len(b))
 	}
 	if again := subset(f, 1, 0.001, "bySubset 64"); !slices.Equal(a, again) {
-		t.Error("the same front gets another subset")
+		t.Error("the same front got a different subset the second time")
 	}
 	common := 0
 	for _, m := range a {
@@ -41,25 +41,26 @@ func TestBySubset(t *testing.T) {
 		}
 	}
 	if common < 10 || common > 31 { // 64*64/200 = 20
-		t.Errorf("two fronts have %d of 64 in common", common)
+		t.Errorf("two fronts have %d of 64 members in common, want about 20", common)
 	}
 	if !slices.IsSortedFunc(a, func(x, y *node.Member) int { return strings.Compare(x.Name, y.Name) }) {
-		t.Error("their order is not the one they had")
+		t.Error("bySubset changed the order of the members")
 	}
 	if got := subset(f, 1, 0.5, "bySubset 64"); len(got) != 200 {
-		t.Errorf("a front with half of all requests keeps %d of 200", len(got))
+		t.Errorf("share 0.5: got %d of 200 members, want all", len(got))
 	}
 	if got := subset(f, 1, 0.02, "bySubset 10"); len(got) != 80 {
-		t.Errorf("a front with a fiftieth of all requests keeps %d of 200, want 20 times that share: 80", len(got))
+		t.Errorf("share 0.02: got %d of 200 members, want 80 (20 times the share)", len(got))
 	}
-	if got := subset(candidacytest.Cluster(many(64)), 1, 0.001, "bySubset"); len(got) != 64 {
-		t.Errorf("%d of 64 stay", len(got))
+	if got := subset(candidacytest.Cluster(identicalNodes(64)), 1, 0.001, "bySubset"); len(got) != 64 {
+		t.Errorf("got %d of 64 members, want all", len(got))
 	}
 }
 
-// Each member is in about as many subsets as any other, and those of a member that goes are taken over by one more each.
+// Each member is in about the same number of subsets. When a member is removed, each subset that
+// had it gains exactly one new member, and the others do not change.
 func TestSubsetsAreFairAndStable(t *testing.T) {
-	f := candidacytest.Cluster(many(100))
+	f := candidacytest.Cluster(identicalNodes(100))
 	count := map[*node.Member]int{}
 	before := map[uint64][]*node.Member{}
 	for front := range uint64(400) {
@@ -70,8 +71,8 @@ func TestSubsetsAreFairAndStable(t *testing.T) {
 		}
 	}
 	for m, n := range count {
-		if n < 20 || n > 65 { // 40
-			t.Errorf("%s is in %d of 400 subsets", m.Name, n)
+		if n < 20 || n > 65 { // 40 expected
+			t.Errorf("%s is in %d of 400 subsets, want about 40", m.Name, n)
 		}
 	}
 	gone := f.Candidates[17]
@@ -84,7 +85,7 @@ func TestSubsetsAreFairAndStable(t *testing.T) {
 			}
 		}
 		if had := slices.Contains(before[front], gone); had != (fresh == 1) || fresh > 1 {
-			t.Errorf("front %d had the one that is gone: %v, and got %d others", front, had, fresh)
+			t.Errorf("front %d (had the removed member: %v) got %d new members, want 1 if it had it, else 0", front, had, fresh)
 		}
 	}
 }

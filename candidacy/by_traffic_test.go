@@ -14,17 +14,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// said is what a member has said of its load, how long ago, and with how many requests of our own under way there.
-type said struct {
+// A loadReport is the load that a member reported some time ago, while own requests from this front
+// were in flight to it.
+type loadReport struct {
 	member        string
 	n, slots, mu  float64
 	own           int
 	ago           time.Duration
-	begun, failed int // requests of ours since then
+	begun, failed int // requests from this front since the report
 }
 
-// tell lets members have said so.
-func tell(f *node.Farm, all ...said) {
+// recordLoad applies the load reports to the farm's members.
+func recordLoad(f *node.Farm, all ...loadReport) {
 	for _, s := range all {
 		l := candidacytest.Member(f, s.member).Live
 		for range s.own {
@@ -40,7 +41,8 @@ func tell(f *node.Farm, all ...said) {
 	}
 }
 
-// ordered returns the order in which a chain leaves the farm, and fails if a request would not go to the first of it.
+// ordered returns the member names in the order that Explain gives. It fails the test if Select
+// chooses a different first member.
 func ordered(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
 	t.Helper()
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
@@ -54,7 +56,7 @@ func ordered(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
 	req.Rand = candidacytest.Rand(seed)
 	got := c.Select(req, c.AppendCandidates(nil, req, nil))
 	if len(got) != len(names) || len(got) > 0 && got[0].Name != names[0] {
-		t.Errorf("%q leaves %q, and explains that it leaves %q", steps, candidacytest.Names(got), names)
+		t.Errorf("%q: Select returned %q, but Explain returned %q", steps, candidacytest.Names(got), names)
 	}
 	return strings.Join(names, " ")
 }
@@ -64,104 +66,104 @@ func TestByTraffic(t *testing.T) {
 	oneSlow := "www1 slots=4 mu=5\nwww2 slots=4 mu=15\nwww3 slots=4 mu=15"
 	for _, row := range []struct {
 		name, cluster string
-		said          []said
+		reports       []loadReport
 		change        func(f *node.Farm)
 		step          string
 		want          string
 	}{
 		{
-			name: "who said that it is less busy comes first", cluster: nodes + "\nwww3 slots=4 mu=10",
-			said: []said{{"www1", 7, 4, 10, 0, 0, 0, 0}, {"www2", 5, 4, 10, 0, 0, 0, 0}, {"www3", 6, 4, 10, 0, 0, 0, 0}},
-			want: "www2 www3 www1",
+			name: "lowest reported load comes first", cluster: nodes + "\nwww3 slots=4 mu=10",
+			reports: []loadReport{{"www1", 7, 4, 10, 0, 0, 0, 0}, {"www2", 5, 4, 10, 0, 0, 0, 0}, {"www3", 6, 4, 10, 0, 0, 0, 0}},
+			want:    "www2 www3 www1",
 		},
 		{
-			name: "one's own requests since then count", cluster: nodes,
-			said: []said{{"www1", 5, 4, 10, 0, 0, 2, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
+			name: "own requests since the report count", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 0, 0, 2, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
 		},
 		{
-			name: "those that were under way then are in what it said", cluster: nodes,
-			said: []said{{"www1", 5, 4, 10, 5, 0, 0, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
+			name: "own requests before the report are not counted twice", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 5, 0, 0, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
-			name: "never fewer are under way than one's own", cluster: nodes,
-			said: []said{{"www1", 1, 4, 10, 9, 0, 0, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
+			name: "estimate is at least the own in-flight count", cluster: nodes,
+			reports: []loadReport{{"www1", 1, 4, 10, 9, 0, 0, 0}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
 		},
 		{
-			name: "one of ten fronts counts each new request of its own ten times", cluster: nodes,
-			said:   []said{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
-			change: func(f *node.Farm) { f.Share = 0.1 }, want: "www2 www1",
+			name: "one of ten fronts counts each new request ten times", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
+			change:  func(f *node.Farm) { f.Share = 0.1 }, want: "www2 www1",
 		},
 		{
-			name: "also one that it began while another was under way that has answered", cluster: nodes,
-			said:   []said{{"www1", 5, 4, 10, 2, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
-			change: func(f *node.Farm) { f.Share = 0.1; candidacytest.Member(f, "www1").Live.End() }, want: "www2 www1",
+			name: "a new request still counts after an older one ends", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 2, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
+			change:  func(f *node.Farm) { f.Share = 0.1; candidacytest.Member(f, "www1").Live.End() }, want: "www2 www1",
 		},
 		{
-			name: "and not those that are over", cluster: nodes,
-			said:   []said{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
-			change: func(f *node.Farm) { f.Share = 0.1; candidacytest.Member(f, "www1").Live.End() }, want: "www1 www2",
+			name: "a finished request does not count", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
+			change:  func(f *node.Farm) { f.Share = 0.1; candidacytest.Member(f, "www1").Live.End() }, want: "www1 www2",
 		},
 		{
-			name: "the only front counts it once", cluster: nodes,
-			said:   []said{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
-			change: func(f *node.Farm) { f.Share = 1 }, want: "www1 www2",
+			name: "the only front counts each request once", cluster: nodes,
+			reports: []loadReport{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}},
+			change:  func(f *node.Farm) { f.Share = 1 }, want: "www1 www2",
 		},
 		{
-			name: "a weight may be given", cluster: nodes, step: "byTraffic 0.75 3 10",
-			said: []said{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
+			name: "explicit weight", cluster: nodes, step: "byTraffic 0.75 3 10",
+			reports: []loadReport{{"www1", 5, 4, 10, 0, 0, 1, 0}, {"www2", 9, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
 		},
 		{
-			name: "a larger capacity carries more", cluster: "www1 slots=16 mu=10\nwww2 slots=4 mu=10",
-			said: []said{{"www1", 12, 16, 10, 0, 0, 0, 0}, {"www2", 5, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
+			name: "larger capacity takes more load", cluster: "www1 slots=16 mu=10\nwww2 slots=4 mu=10",
+			reports: []loadReport{{"www1", 12, 16, 10, 0, 0, 0, 0}, {"www2", 5, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
 			name: "a slow member comes last while others have free slots", cluster: oneSlow,
-			said: []said{{"www2", 2, 4, 15, 0, 0, 0, 0}, {"www3", 3, 4, 15, 0, 0, 0, 0}}, want: "www2 www3 www1",
+			reports: []loadReport{{"www2", 2, 4, 15, 0, 0, 0, 0}, {"www3", 3, 4, 15, 0, 0, 0, 0}}, want: "www2 www3 www1",
 		},
 		{
-			name: "a quick member earns nothing", cluster: "www1 slots=4 mu=500\nwww2 slots=4 mu=10\nwww3 slots=4 mu=10",
-			said: []said{{"www1", 1, 4, 500, 0, 0, 0, 0}, {"www3", 2, 4, 10, 0, 0, 0, 0}}, want: "www2 www1 www3",
+			name: "a fast member gets no bonus", cluster: "www1 slots=4 mu=500\nwww2 slots=4 mu=10\nwww3 slots=4 mu=10",
+			reports: []loadReport{{"www1", 1, 4, 500, 0, 0, 0, 0}, {"www3", 2, 4, 10, 0, 0, 0, 0}}, want: "www2 www1 www3",
 		},
 		{
 			name: "the penalty for slowness is bounded", cluster: "www1 slots=4 mu=0.01\nwww2 slots=4 mu=15\nwww3 slots=4 mu=15",
-			said: []said{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
+			reports: []loadReport{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
 		},
 		{
 			name: "a slow member with a free slot comes before a queue", cluster: oneSlow,
-			said: []said{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
+			reports: []loadReport{{"www2", 7, 4, 15, 0, 0, 0, 0}, {"www3", 8, 4, 15, 0, 0, 0, 0}}, want: "www1 www2 www3",
 		},
 		{
-			name: "what was said a minute ago counts half", cluster: nodes,
-			said: []said{{"www1", 50, 4, 10, 0, time.Minute, 0, 0}, {"www2", 30, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
+			name: "a report from a minute ago counts half", cluster: nodes,
+			reports: []loadReport{{"www1", 50, 4, 10, 0, time.Minute, 0, 0}, {"www2", 30, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
 			name: "a beat never raises the reported load", cluster: "www1 slots=4 mu=10 inflight=9\nwww2 slots=4 mu=10",
-			said: []said{{"www1", 1, 4, 10, 0, time.Minute, 0, 0}, {"www2", 2, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
+			reports: []loadReport{{"www1", 1, 4, 10, 0, time.Minute, 0, 0}, {"www2", 2, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 		{
-			name:    "of physicals the one with the fewest of our own requests comes first",
+			name:    "physicals are sorted by outstanding requests",
 			cluster: "physical a outstanding=3\nphysical b outstanding=1\nphysical c outstanding=2", want: "b c a",
 		},
 		{
-			name:    "a physical of more capacity bears more",
+			name:    "a physical with more capacity takes more load",
 			cluster: "physical a capacity=8 outstanding=4\nphysical b capacity=4 outstanding=3", want: "a b",
 		},
 		{
-			name:    "also where all have one weight",
+			name:    "capacity counts when weights are equal",
 			cluster: "physical a capacity=4 weight=2 outstanding=4\nphysical b capacity=2 weight=2 outstanding=3", want: "a b",
 		},
 		{
 			name: "errors count after byError", cluster: nodes, step: "byError 5s,byTraffic",
-			said: []said{{"www1", 4, 4, 10, 0, 0, 0, 3}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
+			reports: []loadReport{{"www1", 4, 4, 10, 0, 0, 0, 3}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www2 www1",
 		},
 		{
-			name: "and not without", cluster: nodes,
-			said: []said{{"www1", 4, 4, 10, 0, 0, 0, 3}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
+			name: "errors do not count without byError", cluster: nodes,
+			reports: []loadReport{{"www1", 4, 4, 10, 0, 0, 0, 3}, {"www2", 6, 4, 10, 0, 0, 0, 0}}, want: "www1 www2",
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			f := candidacytest.Cluster(row.cluster)
-			tell(f, row.said...)
+			recordLoad(f, row.reports...)
 			if row.change != nil {
 				row.change(f)
 			}
@@ -171,7 +173,7 @@ func TestByTraffic(t *testing.T) {
 			}
 			for seed := range uint64(20) {
 				if got := ordered(t, f, seed, steps...); got != row.want {
-					t.Fatalf("order %s, want %s", got, row.want)
+					t.Fatalf("got order %s, want %s", got, row.want)
 				}
 			}
 		})
@@ -186,11 +188,11 @@ func TestByTrafficBreaksTiesAtRandom(t *testing.T) {
 	}
 	for order, n := range seen {
 		if n < 60 || n > 140 {
-			t.Errorf("%s came %d times of 600", order, n)
+			t.Errorf("order %s occurred %d of 600 times, want about 100", order, n)
 		}
 	}
 	if len(seen) != 6 {
-		t.Errorf("%d of 6 orders", len(seen))
+		t.Errorf("got %d different orders, want 6", len(seen))
 	}
 }
 
@@ -212,7 +214,7 @@ func TestByTrafficArguments(t *testing.T) {
 
 func ExampleBuiltin_auto() {
 	f := candidacytest.Cluster("www1 slots=4 mu=20 inflight=3\nwww2 slots=4 mu=10 inflight=5\nwww3 age=7s")
-	tell(f, said{"www1", 5, 4, 20, 1, 50 * time.Millisecond, 1, 0}, said{"www2", 3, 4, 10, 0, 0, 0, 1})
+	recordLoad(f, loadReport{"www1", 5, 4, 20, 1, 50 * time.Millisecond, 1, 0}, loadReport{"www2", 3, 4, 10, 0, 0, 0, 1})
 	explainRequest(candidacytest.Request(f), "auto")
 	// Output:
 	// byAge 6b
@@ -262,8 +264,8 @@ func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 		{"byTraffic 0.75 3 100", 11 * time.Second, "recovered"},
 	} {
 		f := candidacytest.Cluster("recovered slots=4 mu=10\nsteady slots=4 mu=10")
-		tell(f, said{member: "recovered", n: 12, slots: 4, mu: 10, ago: c.ago},
-			said{member: "steady", n: 3, slots: 4, mu: 10})
+		recordLoad(f, loadReport{member: "recovered", n: 12, slots: 4, mu: 10, ago: c.ago},
+			loadReport{member: "steady", n: 3, slots: 4, mu: 10})
 		if got := selectFrom(candidacytest.Request(f), c.step)[0].Name; got != c.want {
 			t.Errorf("%s, %v after the response: chose %s, want %s", c.step, c.ago, got, c.want)
 		}
@@ -273,33 +275,33 @@ func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 func TestAutoRespectsWeights(t *testing.T) {
 	for _, c := range []struct {
 		name, cluster string
-		share         float64 // of the member "canary"
+		share         float64 // expected share of the member "canary"
 	}{
-		{"a physical with 5 beside 95", "physical old weight=95\nphysical canary weight=5", 0.05},
-		{"a physical with a tenth beside three", "physical a\nphysical b\nphysical c\nphysical canary weight=0.1", 0.1 / 3.1},
-		{"a node with a quarter, though it is faster", "old slots=4 mu=10 heard=0\ncanary slots=4 mu=50 heard=0 weight=0.25", 0.2},
-		{"a node with three times as much", "old slots=4 mu=10\ncanary slots=4 mu=10 weight=3", 0.75},
-		{"one that hangs gets nothing", "physical old weight=9\nphysical canary outstanding=40", 0},
-		{"one that fails gets nothing", "physical old weight=9\nphysical canary errors=20", 0},
-		{"it gets all where the other fails", "physical old weight=2 errors=200\nphysical canary", 1},
+		{"physical with weight 5 against 95", "physical old weight=95\nphysical canary weight=5", 0.05},
+		{"physical with weight 0.1 among three others", "physical a\nphysical b\nphysical c\nphysical canary weight=0.1", 0.1 / 3.1},
+		{"faster node with weight 0.25", "old slots=4 mu=10 heard=0\ncanary slots=4 mu=50 heard=0 weight=0.25", 0.2},
+		{"node with weight 3", "old slots=4 mu=10\ncanary slots=4 mu=10 weight=3", 0.75},
+		{"hanging member gets nothing", "physical old weight=9\nphysical canary outstanding=40", 0},
+		{"failing member gets nothing", "physical old weight=9\nphysical canary errors=20", 0},
+		{"gets everything when the other member fails", "physical old weight=2 errors=200\nphysical canary", 1},
 	} {
 		for _, atOnce := range []int{1, 8, 64} {
-			t.Run(fmt.Sprintf("%s, %d at once", c.name, atOnce), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s, %d concurrent", c.name, atOnce), func(t *testing.T) {
 				farm := candidacytest.Cluster(c.cluster)
 				chain := candidacytest.Chain(candidacy.Builtin(), "auto")
 				chain.Prepare(farm, candidacytest.Now())
 				const requests = 5000
-				req, under := candidacytest.Request(farm), make([]*node.Member, atOnce)
+				req, inFlight := candidacytest.Request(farm), make([]*node.Member, atOnce)
 				for i := range requests {
-					if m := under[i%atOnce]; m != nil {
+					if m := inFlight[i%atOnce]; m != nil {
 						m.Live.End()
 					}
-					under[i%atOnce] = chain.Select(req, chain.AppendCandidates(nil, req, nil))[0]
-					under[i%atOnce].Live.Start()
+					inFlight[i%atOnce] = chain.Select(req, chain.AppendCandidates(nil, req, nil))[0]
+					inFlight[i%atOnce].Live.Start()
 				}
 				got := float64(candidacytest.Member(farm, "canary").Live.Chosen()) / requests
 				if math.Abs(got-c.share) > 0.01+c.share/20 || req.Hops != 0 {
-					t.Errorf("it got %.3f of the requests, want %.3f; %d members may send them back, want none", got, c.share, req.Hops)
+					t.Errorf("canary got %.3f of the requests, want %.3f; Hops = %d, want 0", got, c.share, req.Hops)
 				}
 			})
 		}

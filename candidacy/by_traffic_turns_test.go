@@ -26,7 +26,8 @@ func countFirstPath(f *node.Farm, loops int, paths []string, steps ...string) ma
 	return counts
 }
 
-// With one rotation for all requests, a page and its three files would keep their members.
+// With one rotation for all requests, a page and its three assets would each always go to the same
+// member.
 func TestIdleMembersTakeTurnsInEachClass(t *testing.T) {
 	f := candidacytest.Cluster("a slots=2 mu=10\nb slots=16 mu=11\nc slots=4 mu=30\nd slots=4 mu=10")
 	got := countFirstPath(f, 40, []string{"/", "/a.js", "/b.js", "/c.js"}, "auto")
@@ -76,6 +77,6 @@ func TestErrorsOfADemotedMemberLeaveOtherClassesAlone(t *testing.T) {
 	f := candidacytest.Cluster("broken slots=4 errors=1\ngood slots=4")
 	f.Members[0].Demoted = candidacytest.Now()
 	if got := countFirstPath(f, 10, []string{"/logo.png"}, "auto"); got["broken"] != 5 {
-		t.Errorf("static files went to %v", got)
+		t.Errorf("static files went to %v, want 5 of 10 on the demoted member", got)
 	}
 }

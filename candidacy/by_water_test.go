@@ -14,39 +14,40 @@ func TestByWater(t *testing.T) {
 		want                map[string]float64
 	}{
 		{
-			// 10 under way and 10 to come on two alike: 10 each, of which they have 8 and 2.
-			"the emptier gets what it lacks", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater",
+			// 10 in flight plus 10 expected on two equal members: the target is 10 each, and they
+			// have 8 and 2.
+			"less loaded member gets more", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater",
 			map[string]float64{"www1": 0.2, "www2": 0.8},
 		},
 		{
 			// Level (10+30)/20 = 2 s: 20 each.
-			"who looks further ahead evens out later", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater 3",
+			"longer horizon evens out more slowly", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater 3",
 			map[string]float64{"www1": 0.4, "www2": 0.6},
 		},
 		{
-			"the interval counts", "www1 mu=10 inflight=8 arrivals=5 interval=3s\nwww2 mu=10 inflight=2 arrivals=5 interval=3s", "byWater 1",
+			"horizon scales with the beat interval", "www1 mu=10 inflight=8 arrivals=5 interval=3s\nwww2 mu=10 inflight=2 arrivals=5 interval=3s", "byWater 1",
 			map[string]float64{"www1": 0.4, "www2": 0.6},
 		},
 		{
 			// Level (6+6)/(30+10) = 0.3 s: 9 and 3.
-			"who can do more may have more", "www1 slots=3 mu=10 inflight=6 arrivals=3\nwww2 slots=1 mu=10 inflight=0 arrivals=3", "byWater",
+			"more capacity allows more load", "www1 slots=3 mu=10 inflight=6 arrivals=3\nwww2 slots=1 mu=10 inflight=0 arrivals=3", "byWater",
 			map[string]float64{"www1": 0.5, "www2": 0.5},
 		},
 		{
-			"who is above the level gets nothing", "www1 mu=10 inflight=20\nwww2 mu=10\nwww3 mu=10", "byWater 0",
+			"member above the level gets nothing", "www1 mu=10 inflight=20\nwww2 mu=10\nwww3 mu=10", "byWater 0",
 			map[string]float64{"www2": 0.5, "www3": 0.5},
 		},
 		{
-			"without any figures it is byCapacity", "www1 slots=3\nwww2 slots=1", "byWater",
+			"acts like byCapacity without metrics", "www1 slots=3\nwww2 slots=1", "byWater",
 			map[string]float64{"www1": 0.75, "www2": 0.25},
 		},
 		{
-			"if nobody is below the level it is byCapacity", "www1 slots=3 inflight=3\nwww2 slots=1 inflight=1", "byWater 0",
+			"acts like byCapacity if no member is below the level", "www1 slots=3 inflight=3\nwww2 slots=1 inflight=1", "byWater 0",
 			map[string]float64{"www1": 0.75, "www2": 0.25},
 		},
 		{
-			// The level is that of www1, 1 s: 10 and 10, of which app1 has 5.
-			"of a physical our own requests count", "www1 mu=10 inflight=0 arrivals=10\nphysical app1 outstanding=5", "byWater",
+			// Only www1 determines the level, 1 s. The target is 10 each, and app1 has 5.
+			"outstanding requests count for a physical", "www1 mu=10 inflight=0 arrivals=10\nphysical app1 outstanding=5", "byWater",
 			map[string]float64{"www1": 10. / 15, "app1": 5. / 15},
 		},
 	} {
@@ -55,7 +56,8 @@ func TestByWater(t *testing.T) {
 }
 
 func TestByWaterCountsErrorsAsInFlight(t *testing.T) {
-	// 10 to come on two alike: 5 each, of which www1 has 3 that failed.
+	// 10 requests are expected on two equal members. The target is 5 each, and the 3 errors of www1
+	// count toward it.
 	const two = "www1 mu=10 arrivals=5 errors=3\nwww2 mu=10 arrivals=5"
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 2. / 7, "www2": 5. / 7}, "byError 5s", "byWater")
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 0.5, "www2": 0.5}, "byWater")
@@ -74,7 +76,7 @@ func TestByWaterPreparedMatchesUnprepared(t *testing.T) {
 			got[i] = c.Select(req, c.AppendCandidates(nil, req, nil))[0].Name
 		}
 		if got[0] != got[1] {
-			t.Fatalf("%s, and prepared %s", got[0], got[1])
+			t.Fatalf("got %s without Prepare and %s with it, want the same member", got[0], got[1])
 		}
 	}
 }

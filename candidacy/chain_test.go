@@ -18,7 +18,7 @@ func TestParseReportsAllErrors(t *testing.T) {
 	steps := []string{"removeSelf", "by_age 6", "byAge x", "byRandom", "", "byLoad 1 2"}
 	c, errs := candidacy.Builtin().Parse(steps)
 	if c != nil {
-		t.Error("there is a chain in spite of mistakes")
+		t.Error("Parse returned a chain despite errors")
 	}
 	want := []string{
 		`step 2: unknown function "by_age"; did you mean byAge?`,
@@ -30,7 +30,7 @@ func TestParseReportsAllErrors(t *testing.T) {
 	for _, err := range errs {
 		got = append(got, err.Error())
 		if err.Text != steps[err.Step-1] || errors.Unwrap(err) != err.Err {
-			t.Errorf("%v is about %q", err, err.Text)
+			t.Errorf("error %v has the wrong step text %q or the wrong cause", err, err.Text)
 		}
 	}
 	if !slices.Equal(got, want) {
@@ -47,7 +47,7 @@ func TestParseCopiesStepText(t *testing.T) {
 	steps[0] = "off"
 	c.Text()[1] = "off"
 	if got := c.Text(); !slices.Equal(got, []string{"byAge 6", "byLoad"}) {
-		t.Errorf("the text became %q", got)
+		t.Errorf("Text() = %q after changing the caller's slices, want the original steps", got)
 	}
 }
 
@@ -65,28 +65,28 @@ func TestParseBoundsTheNumberOfSteps(t *testing.T) {
 func TestAnEmptyChainChangesNothing(t *testing.T) {
 	req := candidacytest.Request(candidacytest.Cluster("www1\nwww2"))
 	if got := candidacytest.Names(selectFrom(req)); got != "www1 www2" {
-		t.Errorf("left %q", got)
+		t.Errorf("got %q, want www1 www2", got)
 	}
 }
 
 func TestAppendCandidates(t *testing.T) {
 	for _, row := range []struct{ name, cluster, tried, want string }{
-		{"all that are fit", "www1\nwww2 state=draining\nwww3 down=refused\nwww4 state=leaving\nphysical app1", "", "www1 app1"},
-		{"the silent, too", "www1 age=1h", "", "www1"},
-		{"not those that were tried", "www1\nwww2\nwww3\nwww4", "www3 www1", "www2 www4"},
-		{"nobody if all were tried", "www1\nwww2", "www1 www2", ""},
+		{"all eligible members", "www1\nwww2 state=draining\nwww3 down=refused\nwww4 state=leaving\nphysical app1", "", "www1 app1"},
+		{"includes members with stale beats", "www1 age=1h", "", "www1"},
+		{"excludes tried members", "www1\nwww2\nwww3\nwww4", "www3 www1", "www2 www4"},
+		{"empty if all were tried", "www1\nwww2", "www1 www2", ""},
 		{
-			"the unreachable last, each in its order",
+			"unreachable members come last, in order",
 			"www1 unreachable=true\nwww2\nwww3 unreachable=true\nwww4\nwww5 unreachable=true", "", "www2 www4 www1 www3 www5",
 		},
 		{"all unreachable, in their order", "www1 unreachable=true\nwww2 unreachable=true", "", "www1 www2"},
 		{
-			"of the unreachable not those that were tried", "www1 unreachable=true\nwww2\nwww3 unreachable=true", "www1", "www2 www3",
+			"excludes tried unreachable members", "www1 unreachable=true\nwww2\nwww3 unreachable=true", "www1", "www2 www3",
 		},
-		{"nobody of nobody", "", "", ""},
+		{"empty farm", "", "", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			// Tried members are of an older snapshot: only their keys are the same.
+			// The tried members come from an older snapshot, so only their keys match.
 			var tried []*node.Member
 			for name := range strings.FieldsSeq(row.tried) {
 				tried = append(tried, candidacytest.Member(candidacytest.Cluster(row.cluster), name))
@@ -99,7 +99,7 @@ func TestAppendCandidates(t *testing.T) {
 				t.Errorf("got %q, want %q", candidacytest.Names(got), names)
 			}
 			if candidacytest.Names(f.Candidates) != before {
-				t.Error("the farm's own list was changed")
+				t.Error("AppendCandidates modified the farm's candidates")
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func TestAppendCandidates(t *testing.T) {
 
 func TestAppendCandidatesWithNilFarm(t *testing.T) {
 	if got := candidacy.AppendCandidates(nil, &candidacy.Request{}, nil); len(got) != 0 {
-		t.Errorf("got %q", candidacytest.Names(got))
+		t.Errorf("got %q, want no candidates", candidacytest.Names(got))
 	}
 }
 
@@ -116,7 +116,7 @@ func TestAppendCandidatesReservesCapacityForSelf(t *testing.T) {
 	req := candidacytest.Request(f)
 	in := candidacy.AppendCandidates(nil, req, f.Candidates[:1])
 	if cap(in) < len(f.Candidates)+1 {
-		t.Errorf("room for %d", cap(in))
+		t.Errorf("got capacity %d, want one more than the number of candidates", cap(in))
 	}
 }
 
@@ -124,23 +124,23 @@ func TestChainCountsDroppedCandidates(t *testing.T) {
 	f := candidacytest.Cluster("self www1\nwww2 age=7s\nwww3 age=9s\nwww4")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byAge 6", "byRandom", "addSelf", "byAge 8")
 	if got := c.Dropped(); !slices.Equal(got, make([]uint64, 5)) {
-		t.Errorf("a new chain has dropped %v", got)
+		t.Errorf("new chain: Dropped() = %v, want zeros", got)
 	}
 	req := candidacytest.Request(f)
 	c.Explain(req, candidacy.AppendCandidates(nil, req, nil))
 	if got := c.Dropped(); !slices.Equal(got, make([]uint64, 5)) {
-		t.Errorf("Explain, which is no decision, was counted: %v", got)
+		t.Errorf("after Explain: Dropped() = %v, want zeros", got)
 	}
 	for range 3 {
 		c.Select(req, candidacy.AppendCandidates(nil, req, nil))
 	}
 	got := c.Dropped()
 	if !slices.Equal(got, []uint64{3, 6, 0, 0, 0}) {
-		t.Errorf("dropped %v", got)
+		t.Errorf("Dropped() = %v, want [3 6 0 0 0]", got)
 	}
 	got[0] = 99
 	if c.Dropped()[0] != 3 {
-		t.Error("the counts can be changed from outside")
+		t.Error("Dropped returned the internal slice, want a copy")
 	}
 }
 
@@ -160,7 +160,7 @@ func TestDropCountsUnderConcurrency(t *testing.T) {
 	}
 	wg.Wait()
 	if got := c.Dropped(); !slices.Equal(got, []uint64{workers * each, 2 * workers * each}) {
-		t.Errorf("dropped %v", got)
+		t.Errorf("Dropped() = %v, want 1 and 2 per decision", got)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestExplainMatchesSelect(t *testing.T) {
 	}
 }
 
-// FuzzParseChain reads any text as a chain, and runs what it understands.
+// FuzzParseChain parses arbitrary text as a chain and runs it if it is valid.
 func FuzzParseChain(f *testing.F) {
 	for _, s := range candidacy.Builtin().Specs() {
 		f.Add(s.Example)
@@ -226,7 +226,7 @@ func FuzzParseChain(f *testing.F) {
 		steps := strings.Split(text, "\n")
 		c, errs := r.Parse(steps)
 		for _, err := range errs {
-			if words := strings.Fields(err.Text); len(words) > 0 && !names(err.Error(), words[0]) &&
+			if words := strings.Fields(err.Text); len(words) > 0 && !mentionsFunction(err.Error(), words[0]) &&
 				!strings.EqualFold(strings.Split(err.Err.Error(), ":")[0], words[0]) {
 				t.Errorf("step %q: the error does not name the function: %v", err.Text, err)
 			}
@@ -239,24 +239,24 @@ func FuzzParseChain(f *testing.F) {
 		req.Fields = candidacytest.Fields{Cookie: []string{"PHPSESSID=0a000003"}}
 		for _, m := range c.Select(req, candidacy.AppendCandidates(nil, req, nil)) {
 			if !slices.Contains(farm.Members, m) {
-				t.Errorf("%v is no member", m)
+				t.Errorf("%v is not a member of the farm", m)
 			}
 		}
 		if line := req.Session.Line; line != nil {
 			set, err := http.ParseSetCookie(line(req, farm.Members[1]))
 			if err != nil || len(set.Unparsed) > 0 || set.Valid() != nil || !set.HttpOnly || set.Path == "" {
-				t.Errorf("the cookie is %q: %v", line(req, farm.Members[1]), err)
+				t.Errorf("got invalid cookie %q: %v", line(req, farm.Members[1]), err)
 			}
 		}
 		if req.Redirect.On {
 			if h := req.Redirect.Host(req, farm.Members[1]); strings.ContainsAny(h, "/\\@%?# \r\n") {
-				t.Errorf("redirect to %q", h)
+				t.Errorf("got unsafe redirect host %q", h)
 			}
 		}
 	})
 }
 
-// names reports whether an error says a function's name, as it is or quoted.
-func names(err, name string) bool {
+// mentionsFunction reports whether an error message contains a function's name, plain or quoted.
+func mentionsFunction(err, name string) bool {
 	return strings.Contains(err, name+":") || strings.Contains(err, strconv.Quote(name))
 }

@@ -13,47 +13,47 @@ import (
 	"backhand/gossip/node"
 )
 
-// A clock is that of a host: somebody sets it, and what has passed since it was read first stays what it is.
+// A clock simulates a host whose wall clock is changed while its monotonic clock runs normally.
 type clock struct {
 	t     *testing.T
 	began time.Time
-	set   time.Duration // by how much it goes wrong
+	set   time.Duration // offset of the wall clock
 }
 
-// after returns what time.Now returns after so long. There is no other way to a time whose two readings disagree than to write
-// into it; that it came out right is checked.
+// after returns what time.Now would return d after the start. The only way to make the wall and
+// monotonic readings of a time.Time disagree is to write to its memory, so the result is verified.
 func (c *clock) after(d time.Duration) time.Time {
 	c.t.Helper()
 	now := c.began.Add(d)
-	const secondsAt = 30 // in the first word, above the ns
+	const secondsAt = 30 // bit offset of the seconds in the first word, above the nanoseconds
 	*(*uint64)(unsafe.Pointer(&now)) += uint64(c.set/time.Second) << secondsAt
 	if now.Sub(c.began) != d || now.Round(0).Sub(c.began.Round(0)) != d+c.set {
-		c.t.Fatalf("package time keeps times in another way than this test knows: %v", now)
+		c.t.Fatalf("the layout of time.Time has changed: got %v", now)
 	}
 	return now
 }
 
-// TestWallClockJumpDoesNotAffectDecisions: what members have done and said before somebody sets the clock, by hours back or forth,
-// is as long ago as before.
+// Setting the wall clock forward or back must not change the age of earlier reports and errors.
 func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	began := time.Now()
 	for _, chain := range []string{"auto", "byRandom\nbySlowStart 90s", "byRandom\nbyError 5s", "byTraffic", "byRandom\nbyAge 6", "removeSelf\nbyAge 6b\nbySlowStart 5m\nbyTraffic\norElse 2"} {
 		t.Run(chain, func(t *testing.T) {
 			want := chosen(&clock{t, began, 0}, strings.Split(chain, "\n"))
 			if strings.Count(want, "www") < 50 {
-				t.Fatalf("nobody is chosen: %s", want)
+				t.Fatalf("too few members were chosen: %s", want)
 			}
 			for _, set := range []time.Duration{-5 * time.Hour, -time.Minute, time.Minute, 5 * time.Hour, 24 * 365 * time.Hour} {
 				if got := chosen(&clock{t, began, set}, strings.Split(chain, "\n")); got != want {
-					t.Errorf("with a clock that was set by %v:\n%s\nwant\n%s", set, got, want)
+					t.Errorf("wall clock shifted by %v: got\n%s\nwant\n%s", set, got, want)
 				}
 			}
 		})
 	}
 }
 
-// chosen says whom a chain chooses for requests of the minutes after the clock was set. www1 is there since long ago, and said
-// that it is busy; www2 came shortly before; www3 failed requests, and could not be connected to.
+// chosen returns the members that a chain chooses in the minutes after the wall clock jumps. www1
+// is an old member that reported a high load, www2 joined recently, and www3 had failed requests
+// and a failed connection.
 func chosen(c *clock, steps []string) string {
 	live, set := node.NewLiveSet(), c.set
 	c.set = 0

@@ -10,9 +10,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// A row says which members of a cluster a chain of steps leaves, in which order.
+// A row is a test case: want lists the members that chain returns for cluster, in order.
 type row struct {
-	name    string // a sentence
+	name    string
 	cluster string
 	chain   []string
 	want    string
@@ -28,7 +28,7 @@ func checkRows(t *testing.T, rows []row) {
 				got = ordered(t, f, 1, r.chain...)
 			}
 			if got != r.want {
-				t.Errorf("%q leaves %q, want %q", r.chain, got, r.want)
+				t.Errorf("%q: got %q, want %q", r.chain, got, r.want)
 			}
 		})
 	}
@@ -40,7 +40,7 @@ func selectFrom(req *candidacy.Request, steps ...string) []*node.Member {
 	return c.Select(req, candidacy.AppendCandidates(nil, req, nil))
 }
 
-// checkErrors tests that each step is refused with that error.
+// checkErrors checks that each step is rejected with the given error.
 func checkErrors(t *testing.T, wants map[string]string) {
 	t.Helper()
 	for step, want := range wants {
@@ -53,7 +53,7 @@ func checkErrors(t *testing.T, wants map[string]string) {
 	}
 }
 
-// explain prints what each step of a chain leaves and drops of a cluster, for the examples.
+// explain prints the members that each step of a chain keeps and drops. Examples use it.
 func explain(cluster string, steps ...string) {
 	explainRequest(candidacytest.Request(candidacytest.Cluster(cluster)), steps...)
 }
@@ -79,7 +79,7 @@ func printMark(lead string, m candidacy.Mark) {
 	fmt.Printf("%s%s (%s)\n", lead, m.Member.Name, m.Note)
 }
 
-// sorted returns the members' names in alphabetical order, where their own order is left to chance.
+// sorted returns the members' names in alphabetical order, for results whose order is random.
 func sorted(members []*node.Member) []string {
 	names := make([]string, len(members))
 	for i, m := range members {

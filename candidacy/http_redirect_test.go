@@ -9,14 +9,15 @@ import (
 	"backhand/gossip/node"
 )
 
-// target returns where a step sends the clients of the cluster's last member, with the Host that the client asked for.
-func target(t *testing.T, step, host string, f *node.Farm) string {
+// redirectTarget runs step for a request with the given Host and returns the redirect host for the
+// farm's last member.
+func redirectTarget(t *testing.T, step, host string, f *node.Farm) string {
 	t.Helper()
 	req := candidacytest.Request(f)
 	req.Host = host
 	left := selectFrom(req, step)
 	if got, want := candidacytest.Names(left), candidacytest.Names(f.Candidates); got != want {
-		t.Errorf("%s leaves %q of %q", step, got, want)
+		t.Errorf("%s changed the candidates: got %q, want %q", step, got, want)
 	}
 	if !req.Redirect.On || req.Redirect.Host == nil {
 		t.Fatalf("%s sets no redirect", step)
@@ -26,21 +27,21 @@ func target(t *testing.T, step, host string, f *node.Farm) string {
 
 func TestHTTPRedirectToIP(t *testing.T) {
 	for _, row := range []struct{ name, member, want string }{
-		{"the address alone at port 80", "www1 addr=10.0.0.5:80", "10.0.0.5"},
+		{"port 80 is omitted", "www1 addr=10.0.0.5:80", "10.0.0.5"},
 		{"another port is kept", "www1 addr=10.0.0.5:8080", "10.0.0.5:8080"},
-		{"the address alone at port 443 with TLS", "www1 addr=10.0.0.5:443 tls=true", "10.0.0.5"},
+		{"port 443 is omitted with TLS", "www1 addr=10.0.0.5:443 tls=true", "10.0.0.5"},
 		{"port 443 is kept without TLS", "www1 addr=10.0.0.5:443", "10.0.0.5:443"},
 		{"port 80 is kept with TLS", "www1 addr=10.0.0.5:80 tls=true", "10.0.0.5:80"},
 		{"IPv6 goes in brackets", "www1 addr=[2001:db8::5]:80", "[2001:db8::5]"},
-		{"IPv6 with a port, too", "www1 addr=[2001:db8::5]:8080", "[2001:db8::5]:8080"},
-		{"a zone of this host means nothing to a client", "www1 addr=[fe80::5%eth0]:80", ""},
+		{"IPv6 with a port", "www1 addr=[2001:db8::5]:8080", "[2001:db8::5]:8080"},
+		{"no redirect to an IPv6 address with a zone", "www1 addr=[fe80::5%eth0]:80", ""},
 		{"a physical's address", "physical app1 url=http://10.0.0.7:8080", "10.0.0.7:8080"},
 		{"a physical's own name", "physical app1 url=https://app1.example.com", "app1.example.com"},
 		{"a physical's own name and port", "physical app1 url=https://app1.example.com:80", "app1.example.com:80"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if got := target(t, "HTTPRedirectToIP", "www", candidacytest.Cluster(row.member)); got != row.want {
-				t.Errorf("sent to %q, want %q", got, row.want)
+			if got := redirectTarget(t, "HTTPRedirectToIP", "www", candidacytest.Cluster(row.member)); got != row.want {
+				t.Errorf("got redirect host %q, want %q", got, row.want)
 			}
 		})
 	}
@@ -49,32 +50,32 @@ func TestHTTPRedirectToIP(t *testing.T) {
 func TestHTTPRedirectToName(t *testing.T) {
 	const dc = "www-1.datacenter-3.provider.net"
 	for _, row := range []struct{ name, format, member, host, want string }{
-		{"without a format it is the member's name", "", dc, "www.client.com", dc},
-		{"a port that is not the default one follows", "", dc + " addr=10.0.0.5:8080", "x", dc + ":8080"},
-		{"the default port of TLS does not", "", dc + " addr=10.0.0.5:443 tls=true", "x", dc},
-		{"the announcement's own example", "%-2S.%1H", dc, "www.client.com", "www-1.datacenter-3.client.com"},
-		{"parts are stripped from the left", "%1S", dc, "x", "datacenter-3.provider.net"},
-		{"or from the right", "%-3S", dc, "x", "www-1"},
-		{"or not at all", "%0S", dc, "x", dc},
-		{"the Host can be used alone", "%H", dc, "www.client.com", "www.client.com"},
-		{"parts of the Host are stripped from the right, too", "%-1H.net", dc, "www.client.com", "www.client.net"},
-		{"literal text stands for itself", "%-3S.example.com", dc, "x", "www-1.example.com"},
-		{"literal text alone will do", "www2.example.com", dc, "x", "www2.example.com"},
-		{"a port of the format's own", "%S:8081", "www1 addr=10.0.0.5:8080", "x", "www1:8081"},
-		{"the format may name the default port", "%S:80", "www1 addr=10.0.0.5:8080", "x", "www1:80"},
-		{"a physical has its own name and port", "", "physical app1 url=http://10.0.0.7:8080", "x", "app1:8080"},
+		{"default format is the member's name", "", dc, "www.client.com", dc},
+		{"non-default port is appended", "", dc + " addr=10.0.0.5:8080", "x", dc + ":8080"},
+		{"default TLS port is omitted", "", dc + " addr=10.0.0.5:443 tls=true", "x", dc},
+		{"example from the mod_backhand announcement", "%-2S.%1H", dc, "www.client.com", "www-1.datacenter-3.client.com"},
+		{"strips labels from the left", "%1S", dc, "x", "datacenter-3.provider.net"},
+		{"strips labels from the right", "%-3S", dc, "x", "www-1"},
+		{"strips no labels", "%0S", dc, "x", dc},
+		{"Host only", "%H", dc, "www.client.com", "www.client.com"},
+		{"strips labels of the Host from the right", "%-1H.net", dc, "www.client.com", "www.client.net"},
+		{"literal suffix", "%-3S.example.com", dc, "x", "www-1.example.com"},
+		{"literal text only", "www2.example.com", dc, "x", "www2.example.com"},
+		{"port in the format", "%S:8081", "www1 addr=10.0.0.5:8080", "x", "www1:8081"},
+		{"default port in the format", "%S:80", "www1 addr=10.0.0.5:8080", "x", "www1:80"},
+		{"physical uses its name and port", "", "physical app1 url=http://10.0.0.7:8080", "x", "app1:8080"},
 
-		{"as many parts as there are leave nothing", "%4S", dc, "x", ""},
-		{"and more than there are, too", "%9S", dc, "x", ""},
-		{"what is left must not begin with a dot", "%4S.client.com", dc, "x", ""},
-		{"a Host that is no name makes no redirect", "%S.%H", "www1", "a/b", ""},
-		{"a Host that is an IPv6 address makes none", "%H", "www1", "[::1]", ""},
-		{"an empty Host makes none", "%H", "www1", "", ""},
+		{"no redirect if all labels are stripped", "%4S", dc, "x", ""},
+		{"no redirect if too many labels are stripped", "%9S", dc, "x", ""},
+		{"no redirect if the result starts with a dot", "%4S.client.com", dc, "x", ""},
+		{"no redirect for an invalid Host", "%S.%H", "www1", "a/b", ""},
+		{"no redirect for an IPv6 Host", "%H", "www1", "[::1]", ""},
+		{"no redirect for an empty Host", "%H", "www1", "", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			step := strings.TrimSpace("HTTPRedirectToName " + row.format)
-			if got := target(t, step, row.host, candidacytest.Cluster(row.member)); got != row.want {
-				t.Errorf("sent to %q, want %q", got, row.want)
+			if got := redirectTarget(t, step, row.host, candidacytest.Cluster(row.member)); got != row.want {
+				t.Errorf("got redirect host %q, want %q", got, row.want)
 			}
 		})
 	}
@@ -87,8 +88,8 @@ func TestUnsafeNamesAreNotRedirectedTo(t *testing.T) {
 	} {
 		f := candidacytest.Cluster("www1")
 		f.Members[0].Name = name
-		if got := target(t, "HTTPRedirectToName", "www", f); got != "" {
-			t.Errorf("a member named %q sends clients to %q", name, got)
+		if got := redirectTarget(t, "HTTPRedirectToName", "www", f); got != "" {
+			t.Errorf("member %q: got redirect host %q, want none", name, got)
 		}
 	}
 }
@@ -98,7 +99,7 @@ func TestLastRedirectStepWins(t *testing.T) {
 	req := candidacytest.Request(f)
 	selectFrom(req, "HTTPRedirectToIP", "HTTPRedirectToName")
 	if got := req.Redirect.Host(req, f.Members[0]); got != "www1" {
-		t.Errorf("sent to %q", got)
+		t.Errorf("got redirect host %q, want www1", got)
 	}
 }
 

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestMain tries each property on a quarter of the usual cases, unless all tests are wanted. The flag -rapid.checks still counts.
+// TestMain runs a quarter of the usual cases per property unless BACKHAND_TEST is "all". An
+// explicit -rapid.checks flag takes precedence.
 func TestMain(m *testing.M) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		_ = flag.Set("rapid.checks", "25")

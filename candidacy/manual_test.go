@@ -17,7 +17,7 @@ import (
 	"backhand/candidacy/candidacytest"
 )
 
-var update = flag.Bool("update", false, "write what the manual takes from the code")
+var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
 // manualExamples holds the manual's example for each function.
 var manualExamples = map[string]struct {
@@ -172,7 +172,7 @@ func TestManualIsUpToDate(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if diff := cmp.Diff(got, want); diff != "" {
-		t.Errorf("go test ./candidacy -run Manual -update writes:\n%s", diff)
+		t.Errorf("the manual is out of date; run go test ./candidacy -run Manual -update:\n%s", diff)
 	}
 }
 
@@ -286,7 +286,7 @@ func TestManualCustomFunctionWorks(t *testing.T) {
 		req := candidacytest.Request(farm)
 		req.Method = method
 		if got := chain.Select(req, chain.AppendCandidates(nil, req, nil))[0].Name; got != want {
-			t.Errorf("a %s goes to %s, want %s", method, got, want)
+			t.Errorf("%s request: got member %s, want %s", method, got, want)
 		}
 	}
 }

@@ -12,22 +12,22 @@ func TestOrElse(t *testing.T) {
 	busy := func(n int) string { return fmt.Sprintf("www1 slots=4 mu=10 average=%d\n", n) }
 	for _, row := range []struct {
 		name, cluster string
-		said          []said
+		reports       []loadReport
 		step          string
 		limit         float64
 		hops          int
 	}{
 		{"the limit is a tenth above the average", busy(9) + "www2 slots=4 mu=10 average=9\nwww3 slots=4 mu=10 average=9", nil, "orElse", 9.9, 2},
-		{"a slow member may have fewer", "www1 slots=4 mu=1.25 average=2\nwww2 slots=4 mu=10 average=16\nwww3 slots=4 mu=10 average=16", nil, "orElse", 8.8, 2},
-		{"nobody refuses while a slot is free", busy(0) + "www2 slots=4 mu=10\nwww3 slots=4 mu=10", nil, "orElse", 3, 2},
-		{"a greater kappa allows more", busy(8), nil, "orElse 3 8", 17.6, 3},
-		{"an announcer that is no agent never refuses", "physical a", nil, "orElse", 0, 0},
-		{"nor does this host itself", "self " + busy(8), nil, "orElse", 0, 0},
-		{"nor one in a farm of which nothing is known", "www1 slots=4", nil, "orElse", 0, 0},
+		{"a slow member has a lower limit", "www1 slots=4 mu=1.25 average=2\nwww2 slots=4 mu=10 average=16\nwww3 slots=4 mu=10 average=16", nil, "orElse", 8.8, 2},
+		{"no refusal while a slot is free", busy(0) + "www2 slots=4 mu=10\nwww3 slots=4 mu=10", nil, "orElse", 3, 2},
+		{"a larger kappa raises the limit", busy(8), nil, "orElse 3 8", 17.6, 3},
+		{"a physical never refuses", "physical a", nil, "orElse", 0, 0},
+		{"this host never refuses", "self " + busy(8), nil, "orElse", 0, 0},
+		{"no refusal in a farm without metrics", "www1 slots=4", nil, "orElse", 0, 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			f := candidacytest.Cluster(row.cluster)
-			tell(f, row.said...)
+			recordLoad(f, row.reports...)
 			for _, ahead := range []bool{false, true} {
 				c := candidacytest.Chain(candidacy.Builtin(), "byHostname .", row.step)
 				req := candidacytest.Request(f)
@@ -36,7 +36,7 @@ func TestOrElse(t *testing.T) {
 				}
 				c.Select(req, c.AppendCandidates(nil, req, nil))
 				if req.Hops != row.hops || req.Limit < row.limit-1e-5 || req.Limit > row.limit+1e-5 {
-					t.Errorf("ahead %v: limit %v, hops %d, want %v, %d", ahead, req.Limit, req.Hops, row.limit, row.hops)
+					t.Errorf("prepared %v: got limit %v, hops %d; want %v, %d", ahead, req.Limit, req.Hops, row.limit, row.hops)
 				}
 			}
 		})
@@ -48,6 +48,6 @@ func TestOrElseSendsNothingToADemotedMember(t *testing.T) {
 	f.Members[1].Demoted = candidacytest.Now()
 	req := candidacytest.Request(f)
 	if selectFrom(req, "orElse"); req.Limit != 0 {
-		t.Errorf("the healthy member may refuse above %v requests", req.Limit)
+		t.Errorf("got limit %v, want 0: the only healthy member must not refuse", req.Limit)
 	}
 }

@@ -17,7 +17,7 @@ func TestPreparedChainsMatchUnprepared(t *testing.T) {
 		{"bySession", "byAge 6", "bySubset 5", "byRandom"},
 		{"bySubset 5", "byRandom", "byTraffic", "byRandom", "byLogWindow"},
 	} {
-		text := "self www0 load=1\nold age=7s\n" + many(60)
+		text := "self www0 load=1\nold age=7s\n" + identicalNodes(60)
 		plain, ahead := candidacytest.Cluster(text), candidacytest.Cluster(text)
 		plain.Front, ahead.Front, plain.Share, ahead.Share = 5, 5, 0.001, 0.001
 		a := candidacytest.Chain(candidacy.Builtin(), chain...)
@@ -31,21 +31,21 @@ func TestPreparedChainsMatchUnprepared(t *testing.T) {
 				tried = plain.Candidates[10:12]
 			}
 			x, y := a.Select(ra, a.AppendCandidates(nil, ra, tried)), b.Select(rb, b.AppendCandidates(nil, rb, tried))
-			if chain[0] != "bySubset 5" || len(tried) == 0 { // a subset knows nothing of who was tried if it was made before
+			if chain[0] != "bySubset 5" || len(tried) == 0 { // a precomputed subset ignores tried members
 				if x[0].Name != y[0].Name || ra.Limit != rb.Limit || ra.Hops != rb.Hops {
-					t.Errorf("%q: %s with limit %v, prepared %s with %v", chain, x[0].Name, ra.Limit, y[0].Name, rb.Limit)
+					t.Errorf("%q: got %s with limit %v without Prepare, but %s with limit %v with it", chain, x[0].Name, ra.Limit, y[0].Name, rb.Limit)
 				}
 			}
 			for _, m := range y {
 				for _, was := range tried {
 					if m.Key == was.Key {
-						t.Errorf("%q: %s was tried before", chain, m.Name)
+						t.Errorf("%q returned the tried member %s", chain, m.Name)
 					}
 				}
 			}
 		}
 		if x, y := a.Dropped(), b.Dropped(); chain[0] == "removeSelf" && !slices.Equal(x, y) {
-			t.Errorf("%q: dropped %v, prepared %v", chain, x, y)
+			t.Errorf("%q: Dropped() = %v without Prepare, but %v with it", chain, x, y)
 		}
 	}
 }
@@ -83,9 +83,10 @@ func TestStepsAfterCustomStepArePrecomputed(t *testing.T) {
 	}
 }
 
-// thousands returns a farm of that many members that have all said something, as one of a thousand fronts sees it.
-func thousands(n int) *node.Farm {
-	f := candidacytest.Cluster(many(n))
+// largeFarm returns a farm of n members that have all reported their load, as seen by one of 1,000
+// fronts.
+func largeFarm(n int) *node.Farm {
+	f := candidacytest.Cluster(identicalNodes(n))
 	f.Front, f.Share, f.Level, f.Mu = 7, 0.001, 0.2, 10
 	for i, m := range f.Members {
 		m.Live.Heard(node.Load{InFlight: float64(i % 7), Slots: 4, Mu: 10}, candidacytest.Now().Add(-time.Second/2))
@@ -93,7 +94,7 @@ func thousands(n int) *node.Farm {
 	return f
 }
 
-// decide returns a decision of a prepared chain, to be repeated.
+// decide prepares a chain and returns a function that makes one decision with it.
 func decide(f *node.Farm, steps ...string) func() []*node.Member {
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
 	req := candidacytest.Request(f)
@@ -103,19 +104,19 @@ func decide(f *node.Farm, steps ...string) func() []*node.Member {
 }
 
 func TestPreparedDecisionsDoNotAllocate(t *testing.T) {
-	for _, chain := range [][]string{seedChain(), candidacy.DefaultChain()} {
-		d := decide(thousands(300), chain...)
+	for _, chain := range [][]string{classicChain(), candidacy.DefaultChain()} {
+		d := decide(largeFarm(300), chain...)
 		if n := testing.AllocsPerRun(20, func() { d() }); n > 0 && !raceDetector() {
 			t.Errorf("%q allocates %v times", chain, n)
 		}
 	}
 }
 
-// At most a microsecond.
+// The target is at most 1 µs per decision.
 func BenchmarkAuto64Of1000(b *testing.B) {
-	d := decide(thousands(1000), candidacy.Auto)
+	d := decide(largeFarm(1000), candidacy.Auto)
 	if n := len(d()); n != 64 {
-		b.Fatalf("%d of 1000 are left", n)
+		b.Fatalf("got %d of 1000 members, want 64", n)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -124,16 +125,16 @@ func BenchmarkAuto64Of1000(b *testing.B) {
 }
 
 func BenchmarkClassicChainOf100(b *testing.B) {
-	d := decide(hundred(), seedChain()...)
+	d := decide(hundredMembers(), classicChain()...)
 	b.ReportAllocs()
 	for b.Loop() {
 		d()
 	}
 }
 
-// At most two milliseconds.
+// The target is at most 2 ms per call.
 func BenchmarkPrepare10000(b *testing.B) {
-	f := thousands(10000)
+	f := largeFarm(10000)
 	c := candidacytest.Chain(candidacy.Builtin(), candidacy.Auto)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -141,7 +142,7 @@ func BenchmarkPrepare10000(b *testing.B) {
 	}
 }
 
-// A further attempt may leave the zone when all in it were tried.
+// A retry may leave the zone once all members in it were tried.
 func TestFallbackWhenAllPreparedCandidatesWereTried(t *testing.T) {
 	f := candidacytest.Cluster("self www1 zone=a\nwww2 zone=a\nwww3 zone=b")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byZone")
@@ -152,12 +153,12 @@ func TestFallbackWhenAllPreparedCandidatesWereTried(t *testing.T) {
 	}
 	www2, www3 := candidacytest.Member(f, "www2"), candidacytest.Member(f, "www3")
 	if got := left(); got != "www2" {
-		t.Errorf("first %s", got)
+		t.Errorf("first attempt: got %s, want www2", got)
 	}
 	if got := left(www2); got != "www3" {
-		t.Errorf("then %s", got)
+		t.Errorf("second attempt: got %s, want www3", got)
 	}
 	if got := left(www2, www3); got != "" {
-		t.Errorf("in the end %s", got)
+		t.Errorf("third attempt: got %s, want none", got)
 	}
 }

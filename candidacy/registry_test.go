@@ -40,7 +40,7 @@ func TestBuiltinHasModBackhandFunctions(t *testing.T) {
 	}
 	for _, name := range want {
 		if !slices.Contains(got, name) {
-			t.Errorf("there is no %s among %q", name, got)
+			t.Errorf("%s is missing from %q", name, got)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestEachFunctionIsDescribed(t *testing.T) {
 	}
 }
 
-// Each function holds to the promises of Func, with the arguments of its example.
+// Each function is checked with the arguments of its example.
 func TestEachFunctionMeetsFuncContract(t *testing.T) {
 	may := map[string]candidacytest.Option{
 		"addSelf":   candidacytest.MayAddSelf(),
@@ -102,10 +102,10 @@ func TestCustomFunctionsCombineWithBuiltins(t *testing.T) {
 	req := candidacytest.Request(candidacytest.Cluster(nodes(3)))
 	c := candidacytest.Chain(r, "first 2", "byLoad")
 	if got := candidacytest.Names(c.Select(req, candidacy.AppendCandidates(nil, req, nil))); got != "www1 www2" {
-		t.Errorf("left %q", got)
+		t.Errorf("got %q, want www1 www2", got)
 	}
 	if _, err := candidacy.Builtin().Step("first"); err == nil {
-		t.Error("another registry has it, too")
+		t.Error("the custom function leaked into another registry")
 	}
 }
 
@@ -114,9 +114,9 @@ func TestAddPanics(t *testing.T) {
 		name, want string
 		spec       candidacy.Spec
 	}{
-		{"on a name that is taken", "duplicate function name byLoad", candidacy.Spec{Name: "byLoad", Make: keepAll}},
+		{"duplicate name", "duplicate function name byLoad", candidacy.Spec{Name: "byLoad", Make: keepAll}},
 		{"without a name", "needs a one-word Name", candidacy.Spec{Make: keepAll}},
-		{"on a name of two words", "needs a one-word Name", candidacy.Spec{Name: "by Load", Make: keepAll}},
+		{"name of two words", "needs a one-word Name", candidacy.Spec{Name: "by Load", Make: keepAll}},
 		{"without Make", "a Make", candidacy.Spec{Name: "mine"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestAddPanics(t *testing.T) {
 func TestMakeMustSetRun(t *testing.T) {
 	r := candidacy.NewRegistry(candidacy.Spec{Name: "mine", Make: func(*candidacy.Args) candidacy.Step { return candidacy.Step{} }})
 	if _, err := r.Step("mine"); err == nil || err.Error() != "mine: Make returned a Step without a Run function" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about the missing Run function", err)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestArgsAreReadOneByOne(t *testing.T) {
 		{"f n x 2e9", read{}, `f: FLOAT is "2e9", want a number from -1 to 1e9`},
 		{"f n x 0 -3", read{}, `f: INT is "-3", want an integer from -2 to 1000000000`},
 		{"f n x 0 99999999999999999999", read{}, `f: INT is "99999999999999999999", want an integer from -2 to 1000000000`},
-		{"f n x y z", read{}, `f: FLOAT is "y", want a number from -1 to 1e9`}, // the first mistake is told
+		{"f n x y z", read{}, `f: FLOAT is "y", want a number from -1 to 1e9`}, // only the first error is reported
 		{"f n x 0 0 6 more", read{}, `f: unexpected argument "more"`},
 	} {
 		t.Run(row.step, func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestFailKeepsTheCause(t *testing.T) {
 		return candidacy.Step{}
 	}})
 	if _, err := r.Step("f"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want it to wrap fs.ErrNotExist", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestStepSpellingVariations(t *testing.T) {
 		got, err := reg.Step(typed)
 		want, _ := reg.Step(proper)
 		if err != nil || got.Why != want.Why || got.Sorts != want.Sorts || got.Gives != want.Gives {
-			t.Errorf("%q: %v, drops who is %q; want it to be %q", typed, err, got.Why, proper)
+			t.Errorf("%q: got error %v and Why %q, want the same step as %q", typed, err, got.Why, proper)
 		}
 	}
 }

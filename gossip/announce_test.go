@@ -25,17 +25,17 @@ func TestLeave(t *testing.T) {
 
 		began, before := time.Now(), len(out.beats())
 		b.Leave(t.Context())
-		a.mustSee(t, "when Leave is back", "www2 leaving")
+		a.mustSee(t, "after Leave returns", "www2 leaving")
 		if took := time.Since(began); took != 100*time.Millisecond {
-			t.Errorf("three beats 50 ms apart took %v", took)
+			t.Errorf("Leave took %v, want 100ms for three beats 50 ms apart", took)
 		}
 		if got := out.beats()[before:]; len(got) != 3 || got[0].at != began {
-			t.Errorf("%d beats, want three, the first at once", len(got))
+			t.Errorf("got %d beats, want 3 with the first sent at once", len(got))
 		}
 		time.Sleep(5 * time.Second)
 		for _, sent := range out.beats()[before:] {
 			if sent.State != node.Leaving {
-				t.Error("a beat after Leave does not say so")
+				t.Error("a beat after Leave does not have the state Leaving")
 			}
 		}
 		a.mustSee(t, "later", "www2 leaving")
@@ -65,7 +65,7 @@ func TestLeaveNeverHangs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.Leave(context.Background()) // Run was not called
+		g.Leave(context.Background()) // before Run
 		a.run(t, cfg)
 		began := time.Now()
 		var wg sync.WaitGroup
@@ -74,13 +74,13 @@ func TestLeaveNeverHangs(t *testing.T) {
 		}
 		wg.Wait()
 		if took := time.Since(began); took > 200*time.Millisecond {
-			t.Errorf("three at the same time took %v", took)
+			t.Errorf("three concurrent calls took %v, want at most 200ms", took)
 		}
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		a.Leave(ended)
 		a.stop()
-		a.Leave(context.Background()) // Run has ended
+		a.Leave(context.Background()) // after Run has returned
 	})
 }
 
@@ -98,7 +98,7 @@ func TestDrainIsSeenAtOnce(t *testing.T) {
 	})
 }
 
-// recorder notes the beats that go out over another transport.
+// recorder wraps a transport and records the beats sent over it.
 type recorder struct {
 	gossip.Transport
 	mu   sync.Mutex
@@ -153,7 +153,7 @@ func TestStartupBurstThenJitter(t *testing.T) {
 		beats := r.beats()
 		got := gaps(beats)
 		if beats[0].at != began || got[0] != 200*time.Millisecond || got[1] != 200*time.Millisecond {
-			t.Errorf("the first beats come after %v, %v, %v", beats[0].at.Sub(began), got[0], got[1])
+			t.Errorf("the first three beats came after gaps of %v, %v, %v; want 0, 200ms, 200ms", beats[0].at.Sub(began), got[0], got[1])
 		}
 		shortest, longest, sum := time.Hour, time.Duration(0), time.Duration(0)
 		for _, d := range got[2:] {
@@ -162,9 +162,9 @@ func TestStartupBurstThenJitter(t *testing.T) {
 		mean := sum / time.Duration(len(got)-2)
 		switch {
 		case shortest < 900*time.Millisecond || longest > 1100*time.Millisecond:
-			t.Errorf("%v to %v, want 0.9 s to 1.1 s", shortest, longest)
+			t.Errorf("got gaps of %v to %v, want 0.9 s to 1.1 s", shortest, longest)
 		case shortest > 920*time.Millisecond || longest < 1080*time.Millisecond:
-			t.Errorf("%v to %v is less chance than promised", shortest, longest)
+			t.Errorf("got gaps of %v to %v, want more jitter", shortest, longest)
 		case mean < 980*time.Millisecond || mean > 1020*time.Millisecond:
 			t.Errorf("%v on average, want 1 s", mean)
 		}
@@ -188,7 +188,7 @@ func TestExtraBeatsAreRateLimited(t *testing.T) {
 		beats := r.beats()[before-1:]
 		for _, d := range gaps(beats)[1:] {
 			if d < 200*time.Millisecond {
-				t.Fatalf("two beats %v apart", d)
+				t.Fatalf("two beats were %v apart, want at least 200ms", d)
 			}
 		}
 		if n := len(beats); n < 50 || n > 52 {
@@ -203,7 +203,7 @@ func TestSetInterval(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, d := range []time.Duration{99 * time.Millisecond, time.Hour} {
 			if err := a.SetInterval(d); err == nil {
-				t.Errorf("%v was taken", d)
+				t.Errorf("SetInterval(%v) succeeded, want an error", d)
 			}
 		}
 		if err := a.SetInterval(10 * time.Second); err != nil {
@@ -214,7 +214,7 @@ func TestSetInterval(t *testing.T) {
 		time.Sleep(time.Minute)
 		beats := r.beats()[before-1:]
 		if n := len(beats); n < 6 || n > 8 || beats[n-1].Interval != 10*time.Second {
-			t.Errorf("%d beats in a minute, which announce %v", n, beats[n-1].Interval)
+			t.Errorf("got %d beats in a minute with interval %v, want 6 to 8 with 10s", n, beats[n-1].Interval)
 		}
 	})
 }
@@ -226,7 +226,7 @@ func TestLatenessIsAnnounced(t *testing.T) {
 		cfg := a.config(1, r)
 		describe := cfg.Describe
 		cfg.Describe = func(now time.Time) node.Node {
-			time.Sleep(70 * time.Millisecond) // as if the host were too busy to let us
+			time.Sleep(70 * time.Millisecond) // simulate an overloaded host
 			return describe(now)
 		}
 		a.run(t, cfg)

@@ -27,7 +27,7 @@ func TestParseDestination(t *testing.T) {
 				t.Fatalf("%v, %v; want %v", got, err, want)
 			}
 			if again, err := ParseDestination(got.String()); err != nil || again != got {
-				t.Errorf("its own text %q gives %v, %v", got, again, err)
+				t.Errorf("round trip of %q: got %v, %v", got, again, err)
 			}
 		})
 	}
@@ -76,15 +76,15 @@ func FuzzParseDestination(f *testing.F) {
 		d, err := ParseDestination(text)
 		if err != nil {
 			if d != (Destination{}) {
-				t.Errorf("%v beside the error %v", d, err)
+				t.Errorf("got %v with error %v, want the zero value", d, err)
 			}
 			return
 		}
 		if again, err := ParseDestination(d.String()); err != nil || again != d {
-			t.Errorf("%q is %+v, whose own text %q gives %+v, %v", text, d, d, again, err)
+			t.Errorf("%q parses as %+v, but its String %q parses as %+v, %v", text, d, d, again, err)
 		}
 		if d.TTL < 0 || d.TTL > 255 || d.Addr.Port() == 0 || d.Addr.Addr().Zone() != "" {
-			t.Errorf("%q is %+v", text, d)
+			t.Errorf("%q: got invalid destination %+v", text, d)
 		}
 	})
 }

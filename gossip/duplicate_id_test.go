@@ -11,28 +11,29 @@ import (
 	"backhand/gossip/node"
 )
 
-// Without keys, one beat with the greatest boot that there is must not silence a node for good.
+// Without keys, a forged beat with the highest boot number must not silence a node forever.
 func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	real := func(sequence uint64, at time.Time) Result { return table.Observe(beat(1, sequence, "a"), from, at) }
 	real(1, start)
 	table.Observe(beat(wire.MaxCounter-1, 1, "a"), from, start)
 	if got := real(2, start.Add(time.Second)); got != Replay {
-		t.Errorf("while it may be a new start: %v", got)
+		t.Errorf("soon after the forged beat: got %v, want Replay", got)
 	}
 	if got := real(8, start.Add(7*time.Second)); got != Updated {
-		t.Errorf("when nobody goes on in its name: %v", got)
+		t.Errorf("after the forged sender fell silent: got %v, want Updated", got)
 	}
 	if got := only(t, table); got != "1/8 up a@8" {
 		t.Error(got)
 	}
 }
 
-// To a third host, of two agents with one id the one with the lesser boot looks dead. It says that there are two.
+// When two agents share an ID, the one with the lower boot number looks dead to a third host. That
+// host must report the duplicate.
 func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	other := netip.MustParseAddr("10.58.4.77")
-	said := func(at time.Time) string {
+	findings := func(at time.Time) string {
 		var all []string
 		for _, f := range table.duplicateFindings(at) {
 			all = append(all, f.Text)
@@ -42,20 +43,20 @@ func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	for i := range uint64(5) {
 		at := start.Add(time.Duration(i) * time.Second)
 		table.Observe(beat(9, 1+i, "a"), from, at)
-		table.Observe(beat(3, 900, "a"), other, at) // the same one again and again: somebody plays it
-		if text := said(at); text != "" {
-			t.Fatalf("after %d: %s", i, text)
+		table.Observe(beat(3, 900, "a"), other, at) // a replay: the sequence number never changes
+		if text := findings(at); text != "" {
+			t.Fatalf("after %d replays: got finding %s, want none", i, text)
 		}
 	}
 	for i := range uint64(3) {
 		table.Observe(beat(9, 10+i, "a"), from, start.Add(5*time.Second))
 		table.Observe(beat(3, 901+i, "a"), other, start.Add(5*time.Second))
 	}
-	if text := said(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "sending beats from 10.58.4.77") {
-		t.Errorf("it says %q", text)
+	if text := findings(start.Add(5 * time.Second)); !strings.Contains(text, "two agents have the node id") || !strings.Contains(text, "sending beats from 10.58.4.77") {
+		t.Errorf("got findings %q, want one about two agents with one ID", text)
 	}
-	if text := said(start.Add(5*time.Second + cloneExpiry + time.Second)); text != "" {
-		t.Errorf("long after it still says %q", text)
+	if text := findings(start.Add(5*time.Second + cloneExpiry + time.Second)); text != "" {
+		t.Errorf("after expiry: got findings %q, want none", text)
 	}
 }
 
@@ -71,19 +72,20 @@ func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 			}
 		}
 		if all := table.duplicateFindings(at); len(all) != others {
-			t.Errorf("with %d others: %+v", others, all)
+			t.Errorf("%d clones: got findings %+v, want one per clone", others, all)
 		}
 	}
 }
 
-// Our boot is 5. A twin below that goes on beating.
+// This agent's boot number is 5. A clone with a higher one stops, while one with a lower one keeps
+// sending beats.
 func TestPreferredCloneDisappears(t *testing.T) {
 	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: networkCheckInterval} {
 		var tw cloneTracker
 		tw.recordBeat(&node.Node{Boot: 9, Interval: time.Second, State: state}, from, start)
 		tw.recordBeat(&node.Node{Boot: 3, Interval: time.Second}, from, start.Add(after))
 		if tw.hasDisappeared(5, start) || !tw.hasDisappeared(5, start.Add(after)) || tw.hasDisappeared(10, start.Add(after)) {
-			t.Errorf("%v after it said %v: %+v", after, state, tw)
+			t.Errorf("%v after a beat with state %v: hasDisappeared is wrong for %+v", after, state, tw)
 		}
 	}
 }

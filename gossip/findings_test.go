@@ -15,8 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// finds returns the kinds of what is wrong, and the text of the first.
-func (a *agent) finds() (kinds, text string) {
+// findings returns the kinds of the current findings and the text of the first.
+func (a *agent) findings() (kinds, text string) {
 	synctest.Wait()
 	var all []string
 	for i, f := range a.Findings(time.Now()) {
@@ -30,24 +30,24 @@ func (a *agent) finds() (kinds, text string) {
 
 func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
 	t.Helper()
-	got, text := a.finds()
+	got, text := a.findings()
 	if got != want {
-		t.Errorf("%s: %v finds %q, want %q: %s", when, a.addr, got, want, text)
+		t.Errorf("%s: %v has findings %q, want %q: %s", when, a.addr, got, want, text)
 	}
 	for _, s := range says {
 		if !strings.Contains(text, s) {
-			t.Errorf("%s: %q does not say %q", when, text, s)
+			t.Errorf("%s: finding %q does not contain %q", when, text, s)
 		}
 	}
 }
 
-// mustLog wants one line that the finding is there, or that it is over.
+// mustLog checks how often the finding was logged as raised and as resolved.
 func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 	t.Helper()
 	lines := a.log.with("finding=" + kind)
 	ended := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.Contains(l, "finding resolved") })
 	if len(lines)-len(ended) != began || len(ended) != over {
-		t.Errorf("%s was logged %d times, and %d times that it is over; want %d and %d: %q",
+		t.Errorf("%s was logged as raised %d times and resolved %d times, want %d and %d: %q",
 			kind, len(lines)-len(ended), len(ended), began, over, lines)
 	}
 }
@@ -62,24 +62,24 @@ func TestIsolationFinding(t *testing.T) {
 		cut := time.Now()
 		network.Partition(addressesOf(1), addressesOf(2, 3, 4))
 		time.Sleep(3500 * time.Millisecond)
-		a.mustFind(t, "cut off", "alone", "all 3 peers", "TCP", "backhand doctor")
+		a.mustFind(t, "partitioned", "alone", "all 3 peers", "TCP", "backhand doctor")
 		since := a.Findings(time.Now())[0].Since
 		if since.After(cut) || cut.Sub(since) > 1100*time.Millisecond {
-			t.Errorf("alone since %v before the cut", cut.Sub(since))
+			t.Errorf("the finding started %v before the partition, want 0 to 1.1s", cut.Sub(since))
 		}
 		if got := a.Suspects(time.Now()); len(got) != 3 || got[b.id] != b.addr || got[c.id] != c.addr || got[d.id] != d.addr {
-			t.Errorf("suspects %v", got)
+			t.Errorf("got suspects %v, want all three peers", got)
 		}
 		for _, other := range []*agent{b, c, d} {
-			other.mustFind(t, "the others", "")
+			other.mustFind(t, "on the majority side", "")
 			if got := other.Suspects(time.Now()); len(got) != 0 {
-				t.Errorf("%v suspects itself for the sake of %v", other.addr, got)
+				t.Errorf("%v has suspects %v, want none", other.addr, got)
 			}
 		}
 		time.Sleep(2 * time.Hour)
 		a.mustFind(t, "two hours later", "alone")
 		if got := a.Suspects(time.Now()); len(got) != 3 {
-			t.Errorf("%d suspects two hours later, when they are listed no more", len(got))
+			t.Errorf("got %d suspects after the peers expired, want 3", len(got))
 		}
 		network.Partition()
 		time.Sleep(2 * time.Second)
@@ -95,7 +95,7 @@ func addressesOf(numbers ...byte) (list []netip.Addr) {
 	return list
 }
 
-// A network that loses every third beat is bad, but nobody is alone in it.
+// A loss of 30% should rarely be reported as isolation.
 func TestPacketLossIsNotIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(5)
@@ -111,17 +111,17 @@ func TestPacketLossIsNotIsolation(t *testing.T) {
 			alone += len(a.log.with("finding=alone"))
 		}
 		if alone > 2 {
-			t.Errorf("%d lines about being alone in 10 minutes of five nodes at a loss of 30 %%", alone)
+			t.Errorf("got %d log lines about isolation from 5 nodes in 10 minutes at 30%% loss, want at most 2", alone)
 		}
 	})
 }
 
-// group4 is a group of multicast with a switch behind it, which may have forgotten us.
+// group4 simulates a multicast group behind a switch whose IGMP membership can expire.
 type group4 struct {
 	gossip.Transport
 	own       netip.Addr
-	mute      atomic.Bool  // our own do not come back
-	forgets   atomic.Int64 // so long after the join
+	mute      atomic.Bool  // drop this host's own beats
+	forgets   atomic.Int64 // time after a join until the membership expires
 	joined    atomic.Int64 // ns since 1970
 	rejoins   atomic.Int32
 	broadcast bool
@@ -161,8 +161,8 @@ func TestNoLoopback(t *testing.T) {
 		mute   bool
 		says   string
 	}{
-		"a firewall": {lan, true, "firewall on this host"},
-		"accept without oneself": {
+		"firewall": {lan, true, "firewall on this host"},
+		"accept list excludes this host": {
 			[]netip.Prefix{netip.MustParsePrefix("10.58.4.2/31")}, false, "this host's own address 10.58.4.1 to gossip.accept",
 		},
 	} {
@@ -182,11 +182,11 @@ func TestNoLoopback(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				a.mustFind(t, "after three beats", "")
 				time.Sleep(4 * time.Second)
-				a.mustFind(t, "after seven", gossip.FindingLoopback, "does not receive its own beats", tc.says)
+				a.mustFind(t, "after seven beats", gossip.FindingLoopback, "does not receive its own beats", tc.says)
 				link.mute.Store(false)
 				a.SetAccept(lan)
 				time.Sleep(2 * time.Second)
-				a.mustFind(t, "well again", "")
+				a.mustFind(t, "recovered", "")
 				a.mustLog(t, gossip.FindingLoopback, 1, 1)
 			})
 		})
@@ -213,16 +213,16 @@ func TestIGMPSnoopingFinding(t *testing.T) {
 				worst = max(worst, n.Age(time.Now()))
 			}
 			if len(a.Findings(time.Now())) == 0 && time.Since(time.Unix(0, link.joined.Load())) < 10*time.Second {
-				t.Fatal("the groups were joined again, but nothing is found")
+				t.Fatal("the group was rejoined, but there is no finding")
 			}
 		}
 		cures := []string{"IGMP querier", "disable IGMP snooping", "gossip.peers"}
 		a.mustFind(t, "an hour later", gossip.FindingIGMP, append(cures, "memory, from 10.58.4.1")...)
 		if n := link.rejoins.Load(); n < 40 || n > 55 {
-			t.Errorf("joined again %d times in 50 minutes", n)
+			t.Errorf("rejoined %d times in 50 minutes, want 40 to 55", n)
 		}
 		if worst > 5*time.Second {
-			t.Errorf("somebody was silent for %v", worst)
+			t.Errorf("longest silence was %v, want at most 5s", worst)
 		}
 		a.mustLog(t, gossip.FindingIGMP, 1, 0)
 	})
@@ -235,7 +235,7 @@ func TestLateFinding(t *testing.T) {
 		describe := cfg.Describe
 		var busy atomic.Int64
 		cfg.Describe = func(now time.Time) node.Node {
-			time.Sleep(time.Duration(busy.Load())) // as if the host were too busy to let us
+			time.Sleep(time.Duration(busy.Load())) // simulate an overloaded host
 			return describe(now)
 		}
 		a.run(t, cfg)
@@ -248,16 +248,17 @@ func TestLateFinding(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		a.mustFind(t, "some more beats later", gossip.FindingLate, "700ms", "CPU")
 		if since := time.Since(a.Findings(time.Now())[0].Since); since < 5*time.Second || since > 8*time.Second {
-			t.Errorf("late since %v ago", since)
+			t.Errorf("the finding started %v ago, want 5 to 8 s", since)
 		}
 		busy.Store(0)
 		time.Sleep(15 * time.Second)
-		a.mustFind(t, "in time for a while", "")
+		a.mustFind(t, "after beats are on time again", "")
 		a.mustLog(t, gossip.FindingLate, 1, 1)
 	})
 }
 
-// A host whose interface goes and comes back with another address is heard within two intervals, and hears.
+// When an interface comes back with a different address, the host sends and receives beats again
+// within two intervals.
 func TestHostNetworkChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -280,9 +281,9 @@ func TestHostNetworkChanges(t *testing.T) {
 		a, b := &agent{}, join(t, network, 2)
 		a.run(t, a.config(1, link))
 		time.Sleep(10 * time.Second)
-		network.Partition(addressesOf(1), addressesOf(2)) // with the interface its sockets are dead
+		network.Partition(addressesOf(1), addressesOf(2)) // the sockets die with the interface
 		down.Store(true)
-		time.Sleep(6 * time.Second) // no news comes, so it is a look that finds it
+		time.Sleep(6 * time.Second) // there is no notification, so polling must detect it
 		a.mustFind(t, "gone", gossip.FindingOutage, `unknown interface "eth0"`)
 		network.Partition(addressesOf(1), addressesOf(2, 9))
 		number.Store(9)
@@ -291,14 +292,14 @@ func TestHostNetworkChanges(t *testing.T) {
 		a.mustFind(t, "back", "")
 		for _, x := range []*agent{a, b} {
 			if n := x.Nodes(time.Now())[0]; n.Age(time.Now()) > 1100*time.Millisecond {
-				t.Errorf("%s is %v old", n.Name, n.Age(time.Now()))
+				t.Errorf("last beat of %s is %v old, want at most 1.1s", n.Name, n.Age(time.Now()))
 			}
 		}
 		if from := b.Nodes(time.Now())[0].From; from != address(9).Addr() {
-			t.Errorf("beats come from %v", from)
+			t.Errorf("beats come from %v, want the new address", from)
 		}
 		if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("sending beats again")); down != 1 || up != 1 {
-			t.Errorf("logged %d times that it began, %d that it ended", down, up)
+			t.Errorf("logged the outage %d times and the recovery %d times, want 1 and 1", down, up)
 		}
 	})
 }
@@ -317,7 +318,7 @@ func TestReceiveOutageFinding(t *testing.T) {
 		a.mustFind(t, "broken", gossip.FindingOutage, "cannot receive beats", "network is unreachable")
 		link.receive.Store(false)
 		time.Sleep(4 * time.Second)
-		a.mustFind(t, "well again", "")
+		a.mustFind(t, "recovered", "")
 	})
 }
 

@@ -11,11 +11,12 @@ import (
 	"backhand/gossip/wire"
 )
 
-// many returns a table of so many nodes that serve the farm web; every tenth is a front too, and every fifth serves no farm.
-func many(n int) *Table {
+// tableWithNodes returns a table of n nodes. They serve the farm web, except for every fifth, and
+// every tenth is a front.
+func tableWithNodes(n int) *Table {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(n) {
-		b := sealed(of(id(1000+i), beat(1, 1)))
+		b := sealed(withID(id(1000+i), beat(1, 1)))
 		if i%5 != 0 {
 			b.Node.Services = []node.Service{{Farm: "web", Ready: true, Slots: 2, Mu: 10, Average: 1}}
 		}
@@ -29,7 +30,7 @@ func many(n int) *Table {
 }
 
 func TestSurveyListsFocusAndAggregatesRest(t *testing.T) {
-	table := many(5000)
+	table := tableWithNodes(5000)
 	f := Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 100, "none": 7}}
 	nodes, others := table.Survey(start, f)
 	var distances, all []uint64
@@ -44,20 +45,20 @@ func TestSurveyListsFocusAndAggregatesRest(t *testing.T) {
 	slices.Sort(distances)
 	slices.Sort(all)
 	if !slices.Equal(distances, all[:100]) {
-		t.Errorf("%d nodes are listed, want the first 100 in our order", len(nodes))
+		t.Errorf("got %d nodes, want the 100 closest to this front", len(nodes))
 	}
 	web := others.Farms["web"]
 	if others.Nodes != 4900 || others.Fronts != 500 || others.Dispatched != 1500 || others.Fastest != 100 || others.SpeedLoad != 0.02 ||
 		others.States[node.Up] != 4900 || others.Keys[1] != 4900 {
-		t.Errorf("the others are %+v", others)
+		t.Errorf("wrong totals for the unlisted nodes: %+v", others)
 	}
 	if web.Members != 3900 || web.Candidates != 3900 || web.InFlight != 3900 || web.Capacity != 78000 || len(web.Mus) != 3900 {
-		t.Errorf("the other members are %+v", web)
+		t.Errorf("wrong totals for the unlisted members: %+v", web)
 	}
 }
 
 func TestFindBringsNodeIntoFocus(t *testing.T) {
-	table := many(5000)
+	table := tableWithNodes(5000)
 	f := Focus{Front: node.FrontOf(selfID)}
 	lists := func(at time.Time) bool {
 		nodes, others := table.Survey(at, f)
@@ -67,55 +68,55 @@ func TestFindBringsNodeIntoFocus(t *testing.T) {
 		return slices.ContainsFunc(nodes, func(n *node.Node) bool { return n.ID == id(1007) })
 	}
 	if lists(start) {
-		t.Error("it is listed before it was asked for")
+		t.Error("the node is listed before Find was called")
 	}
 	if n := table.Find(id(1007), start); n == nil || n.ID != id(1007) || len(n.Services) != 1 {
-		t.Errorf("it is found as %+v", n)
+		t.Errorf("Find returned %+v, want the node with its service", n)
 	}
 	if table.Find(id(7), start) != nil {
-		t.Error("a node is found that nobody heard of")
+		t.Error("Find returned a node for an unknown ID")
 	}
 	if lists(start) {
-		t.Error("it is listed although no more than the least is known of it")
+		t.Error("the node is listed before its next beat supplied the details")
 	}
-	b := sealed(of(id(1007), beat(1, 2)))
+	b := sealed(withID(id(1007), beat(1, 2)))
 	b.Node.Zone = "b"
 	table.Observe(b, from, start)
 	if !lists(start) || !lists(start.Add(lookupFocusDuration-1)) || lists(start.Add(lookupFocusDuration)) {
-		t.Error("it must be listed from its next beat on for ten minutes")
+		t.Error("want the node listed from its next beat until lookupFocusDuration has passed")
 	}
 	if n := table.Find(id(1007), start); n.Zone != "" {
-		t.Errorf("all of it is remembered: %+v", n)
+		t.Errorf("the node's details were kept after it left the focus: %+v", n)
 	}
 }
 
 func TestFocusIncludesWantedAddresses(t *testing.T) {
-	table := many(2000)
-	b := sealed(of(id(999), beat(1, 1)))
+	table := tableWithNodes(2000)
+	b := sealed(withID(id(999), beat(1, 1)))
 	b.Node.Addr = netip.MustParseAddrPort("10.58.4.99:8080")
 	table.Observe(b, from, start)
 	f := Focus{Front: node.FrontOf(selfID)}
 	if nodes, _ := table.Survey(start, f); len(nodes) != 0 {
-		t.Errorf("%d nodes are listed though nobody wants any", len(nodes))
+		t.Errorf("empty focus: got %d nodes, want 0", len(nodes))
 	}
 	f.Addrs = map[netip.Addr]bool{b.Node.Addr.Addr(): true}
 	if nodes, others := table.Survey(start, f); len(nodes) != 0 || others.Nodes != 2001 {
-		t.Errorf("%d nodes are listed, %d are not; want none before the next beat", len(nodes), others.Nodes)
+		t.Errorf("got %d listed and %d unlisted nodes, want none listed before the next beat", len(nodes), others.Nodes)
 	}
 	b.Node.Sequence++
 	table.Observe(b, from, start)
 	nodes, others := table.Survey(start, f)
 	if len(nodes) != 1 || nodes[0].ID != id(999) || others.Nodes != 2000 {
-		t.Errorf("%d nodes are listed, %d are not; want the one at that address", len(nodes), others.Nodes)
+		t.Errorf("got %d listed and %d unlisted nodes, want only the one at the address listed", len(nodes), others.Nodes)
 	}
 }
 
 func TestIneligibleNodesLeaveFocus(t *testing.T) {
-	table := many(5000)
+	table := tableWithNodes(5000)
 	f := Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 10}}
 	before, _ := table.Survey(start, f)
 	for i, n := range before[:3] {
-		b := sealed(of(n.ID, beat(1, 2, "web")))
+		b := sealed(withID(n.ID, beat(1, 2, "web")))
 		b.Node.Services[0].Ready = i != 0
 		if i == 1 {
 			b.Node.State = node.Draining
@@ -124,7 +125,8 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			table.Observe(b, from, start.Add(time.Second))
 		}
 	}
-	// All others are heard again, but for the third; and once more, now that somebody looks.
+	// All nodes except the first three send two more beats. The second one supplies the details of
+	// the nodes that entered the focus.
 	var after []*node.Node
 	for sequence := range uint64(2) {
 		now := start.Add(time.Duration(6+sequence) * time.Second)
@@ -133,7 +135,7 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			if slices.ContainsFunc(before[:3], func(n *node.Node) bool { return n.ID == id(1000+i) }) {
 				continue
 			}
-			b := sealed(of(id(1000+i), beat(1, 2+sequence)))
+			b := sealed(withID(id(1000+i), beat(1, 2+sequence)))
 			if len(e.farms) > 0 {
 				b.Node.Services = []node.Service{{Farm: "web", Ready: true}}
 			}
@@ -160,14 +162,14 @@ func TestSurveyListsAllIfSmallOrRequested(t *testing.T) {
 		{"few", FocusFrom, Focus{Farms: map[string]int{"web": 1}}},
 		{"all wanted", 2000, Focus{All: true}},
 	} {
-		nodes, others := many(tc.nodes).Survey(start, tc.focus)
+		nodes, others := tableWithNodes(tc.nodes).Survey(start, tc.focus)
 		if len(nodes) != tc.nodes || others != nil {
-			t.Errorf("%s: %d of %d are listed, and %+v others", tc.name, len(nodes), tc.nodes, others)
+			t.Errorf("%s: got %d of %d nodes and others %+v, want all and nil", tc.name, len(nodes), tc.nodes, others)
 		}
 	}
 }
 
-// sealedBeats returns what so many nodes send: of each its beats of that many sequences.
+// sealedBeats returns a keyring and the given number of encrypted beats from each node.
 func sealedBeats(b testing.TB, nodes, sequences int) (keys *wire.Keyring, beats [][]byte) {
 	keys, err := wire.NewKeyring("web", []wire.Key{wire.NewKey(1)}, wire.Enforce)
 	if err != nil {
@@ -190,17 +192,18 @@ func sealedBeats(b testing.TB, nodes, sequences int) (keys *wire.Keyring, beats 
 	return keys, beats
 }
 
-// A beat of one of ten thousand nodes, sealed: from the datagram to the table.
+// BenchmarkReceiveEncrypted10000 measures one encrypted beat, from the datagram to a table of
+// 10,000 nodes.
 func BenchmarkReceiveEncrypted10000(b *testing.B) {
 	keys, beats := sealedBeats(b, 10000, 5)
-	g := receiving(b, keys)
+	g := newReceivingGossiper(b, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	for _, d := range beats[:10000] {
 		r.handleDatagram(d, from)
 	}
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
-		if n%40000 == 0 && n > 0 { // the table forgets what it knows of the order
+		if n%40000 == 0 && n > 0 { // reset the sequence numbers, so that the beats are not replays
 			for _, e := range g.table.nodes {
 				e.lastBeat.sequence, e.lastEncrypted.sequence = 1, 1
 			}
@@ -208,13 +211,13 @@ func BenchmarkReceiveEncrypted10000(b *testing.B) {
 		r.handleDatagram(beats[10000+n%40000], from)
 	}
 	if taken := g.Counters(); taken.Dropped != [Reasons]uint64{} {
-		b.Errorf("%v were dropped", taken.Dropped)
+		b.Errorf("got drops %v, want none", taken.Dropped)
 	}
 }
 
 func TestReceivingABeatAllocatesNothing(t *testing.T) {
 	keys, beats := sealedBeats(t, 1, 200)
-	g := receiving(t, keys)
+	g := newReceivingGossiper(t, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	next := 0
 	take := func() { r.handleDatagram(beats[next], from); next++ }
@@ -223,11 +226,11 @@ func TestReceivingABeatAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations for a beat, want none", n)
 	}
 	if dropped := g.Counters().Dropped; dropped != [Reasons]uint64{} {
-		t.Errorf("%v were dropped", dropped)
+		t.Errorf("got drops %v, want none", dropped)
 	}
 }
 
-// What ten thousand nodes take in memory, of which two hundred are in focus.
+// BenchmarkMemory10000 measures the memory for 10,000 nodes, of which 200 are in focus.
 func BenchmarkMemory10000(b *testing.B) {
 	keys, beats := sealedBeats(b, 10000, 1)
 	heap := func() float64 {
@@ -238,7 +241,7 @@ func BenchmarkMemory10000(b *testing.B) {
 	}
 	for b.Loop() {
 		before := heap()
-		g := receiving(b, keys)
+		g := newReceivingGossiper(b, keys)
 		r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 		for _, d := range beats {
 			r.handleDatagram(d, from)
@@ -252,7 +255,7 @@ func BenchmarkMemory10000(b *testing.B) {
 }
 
 func BenchmarkSurvey10000(b *testing.B) {
-	table := many(10000)
+	table := tableWithNodes(10000)
 	f := Focus{Front: node.FrontOf(selfID), Farms: map[string]int{"web": 200}}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -264,8 +267,8 @@ func lanAddr(i int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, byte(i >> 8), byte(i)}), 80)
 }
 
-// receiving returns a Gossiper that takes beats of 10.58.0.0/16.
-func receiving(t testing.TB, keys *wire.Keyring) *Gossiper {
+// newReceivingGossiper returns a Gossiper that accepts beats from 10.58.0.0/16.
+func newReceivingGossiper(t testing.TB, keys *wire.Keyring) *Gossiper {
 	g, err := New(Config{
 		Cluster: "web", ID: selfID, Boot: selfBoot, Keys: keys, Accept: []netip.Prefix{netip.MustParsePrefix("10.58.0.0/16")},
 		Describe: func(time.Time) node.Node { return node.Node{} },

@@ -27,14 +27,14 @@ import (
 
 var lan = []netip.Prefix{netip.MustParsePrefix("10.58.4.0/24")}
 
-// agent is a Gossiper that runs, and what a test wants to turn on it.
+// agent is a running Gossiper with the controls that tests need.
 type agent struct {
 	*gossip.Gossiper
 	id    node.ID
 	addr  netip.AddrPort
 	state atomic.Int32
 	log   *logBuffer
-	stop  func() // ends Run and waits for it
+	stop  func() // stops Run and waits for it to return
 }
 
 // logBuffer collects log lines.
@@ -61,7 +61,7 @@ func (l *logBuffer) with(text string) (lines []string) {
 	return lines
 }
 
-// config is that of node n, 10.58.4.n, which serves the farm web.
+// config returns the configuration of node n, which is at 10.58.4.n and serves the farm web.
 func (a *agent) config(n byte, transports ...gossip.Transport) gossip.Config {
 	a.id, a.log = node.ID{15: n}, &logBuffer{}
 	a.addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80)
@@ -79,7 +79,7 @@ func (a *agent) config(n byte, transports ...gossip.Transport) gossip.Config {
 	}
 }
 
-// run starts a Gossiper; it ends with the test at the latest.
+// run starts a Gossiper and stops it when the test ends.
 func (a *agent) run(t *testing.T, cfg gossip.Config) *agent {
 	t.Helper()
 	g, err := gossip.New(cfg)
@@ -106,7 +106,7 @@ func join(t *testing.T, network *gossiptest.Network, n byte) *agent {
 	return a.run(t, a.config(n, network.Transport(address(n))))
 }
 
-// address is where the beats of node n come from.
+// address returns the source address of node n's beats.
 func address(n byte) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 40000)
 }
@@ -135,15 +135,15 @@ func TestJoin(t *testing.T) {
 		a, b := join(t, network, 1), join(t, network, 2)
 		a.mustSee(t, "at once", "www2 up")
 		c := join(t, network, 3)
-		c.mustSee(t, "before anybody's next beat", "")
+		c.mustSee(t, "before the next beats", "")
 		time.Sleep(time.Second)
-		a.mustSee(t, "in the end", "www2 up, www3 up")
-		b.mustSee(t, "in the end", "www1 up, www3 up")
-		c.mustSee(t, "in the end", "www1 up, www2 up")
+		a.mustSee(t, "after one interval", "www2 up, www3 up")
+		b.mustSee(t, "after one interval", "www1 up, www3 up")
+		c.mustSee(t, "after one interval", "www1 up, www2 up")
 		select {
 		case <-a.Changed():
 		default:
-			t.Error("Changed says nothing")
+			t.Error("Changed was not signaled")
 		}
 
 		got := a.Nodes(time.Now())
@@ -156,7 +156,7 @@ func TestJoin(t *testing.T) {
 		}
 		ignored := cmpopts.IgnoreFields(node.Node{}, "Sequence", "Heard")
 		if diff := cmp.Diff(want, got[0], ignored, cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})); diff != "" {
-			t.Errorf("-announced +heard\n%s", diff)
+			t.Errorf("node mismatch (-sent +received):\n%s", diff)
 		}
 	})
 }
@@ -167,13 +167,13 @@ func TestSilence(t *testing.T) {
 		a, b := join(t, network, 1), join(t, network, 2)
 		time.Sleep(10 * time.Second)
 		if age := a.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
-			t.Errorf("the living is %v old", age)
+			t.Errorf("live node: got age %v, want at most 1.1s", age)
 		}
 		b.stop()
 		last := a.Nodes(time.Now())[0].Heard
 		time.Sleep(10 * time.Second)
 		if age := a.Nodes(time.Now())[0].Age(time.Now()); age != time.Since(last) {
-			t.Errorf("the silent is %v old, want %v", age, time.Since(last))
+			t.Errorf("silent node: got age %v, want %v", age, time.Since(last))
 		}
 		time.Sleep(time.Until(last.Add(time.Hour - 1)))
 		a.mustSee(t, "within the hour", "www2 up")
@@ -189,14 +189,15 @@ func TestPartitionHeals(t *testing.T) {
 		a, _ := join(t, network, 1), join(t, network, 2)
 		network.Partition([]netip.Addr{address(1).Addr()}, []netip.Addr{address(2).Addr()})
 		time.Sleep(2 * time.Hour)
-		a.mustSee(t, "cut off", "")
+		a.mustSee(t, "partitioned", "")
 		network.Partition()
 		time.Sleep(1200 * time.Millisecond)
 		a.mustSee(t, "healed", "www2 up")
 	})
 }
 
-// Nodes that hear one another again are heard at once, too: until then they would refuse each other's requests.
+// After a partition, a node that receives a beat replies at once. Until both sides have a fresh
+// beat, they would refuse each other's requests.
 func TestBothSidesRecoverAfterPartition(t *testing.T) {
 	t.Parallel()
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {
@@ -218,7 +219,7 @@ func TestBothSidesRecoverAfterPartition(t *testing.T) {
 				}
 				time.Sleep(200 * time.Millisecond)
 				if !heard(a) || !heard(b) {
-					t.Errorf("after %v, www1 has heard the other again: %v, and www2: %v", parted, heard(a), heard(b))
+					t.Errorf("after a partition of %v: www1 received a beat: %v, www2: %v; want both", parted, heard(a), heard(b))
 				}
 			}
 		})
@@ -236,12 +237,12 @@ func TestBadNetwork(t *testing.T) {
 			for _, x := range []*agent{a, b} {
 				nodes := x.Nodes(time.Now())
 				if len(nodes) != 1 || nodes[0].Age(time.Now()) > 20*time.Second || nodes[0].Age(time.Now()) < 0 {
-					t.Fatalf("%d nodes", len(nodes))
+					t.Fatalf("got %d nodes, want 1 with an age of 0 to 20 s", len(nodes))
 				}
 			}
 		}
 		if a.Counters().Dropped[gossip.DropReplay] == 0 {
-			t.Error("what came twice or late was not counted")
+			t.Error("duplicate and late beats were not counted as replays")
 		}
 	})
 }
@@ -278,17 +279,17 @@ func TestSixtyFourFarmsArrive(t *testing.T) {
 
 func TestNewRejects(t *testing.T) {
 	for name, change := range map[string]func(*gossip.Config){
-		"no cluster":        func(c *gossip.Config) { c.Cluster = "" },
-		"no id":             func(c *gossip.Config) { c.ID = node.ID{} },
-		"nothing to tell":   func(c *gossip.Config) { c.Describe = nil },
-		"interval of 99 ms": func(c *gossip.Config) { c.Interval = 99 * time.Millisecond },
-		"interval of 61 s":  func(c *gossip.Config) { c.Interval = 61 * time.Second },
+		"no cluster":           func(c *gossip.Config) { c.Cluster = "" },
+		"no id":                func(c *gossip.Config) { c.ID = node.ID{} },
+		"no Describe function": func(c *gossip.Config) { c.Describe = nil },
+		"interval of 99 ms":    func(c *gossip.Config) { c.Interval = 99 * time.Millisecond },
+		"interval of 61 s":     func(c *gossip.Config) { c.Interval = 61 * time.Second },
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := new(agent).config(1)
 			change(&cfg)
 			if _, err := gossip.New(cfg); err == nil {
-				t.Error("it was taken")
+				t.Error("New succeeded, want an error")
 			}
 		})
 	}
@@ -298,7 +299,7 @@ func TestReasonsHaveNames(t *testing.T) {
 	seen := map[string]bool{"": true, "unknown": true}
 	for r := range gossip.Reasons {
 		if seen[r.String()] {
-			t.Errorf("reason %d is called %q", r, r)
+			t.Errorf("reason %d has the missing or duplicate name %q", r, r)
 		}
 		seen[r.String()] = true
 	}
@@ -318,14 +319,14 @@ func TestForeignDatagramsAllocateNothing(t *testing.T) {
 	<-foreign.done
 	runtime.ReadMemStats(&after)
 	if dropped := a.Counters().Dropped[gossip.DropCIDR]; dropped != datagrams {
-		t.Fatalf("%d dropped", dropped)
+		t.Fatalf("got %d drops, want all datagrams dropped", dropped)
 	}
-	if got := after.Mallocs - before.Mallocs; got > datagrams/20 { // some is of the test itself
+	if got := after.Mallocs - before.Mallocs; got > datagrams/20 { // allow for the test's own allocations
 		t.Errorf("%d allocations for %d datagrams", got, datagrams)
 	}
 }
 
-// flood is a transport on which one datagram comes again and again, once start is closed.
+// flood is a transport that receives the same datagram repeatedly once start is closed.
 type flood struct {
 	b           []byte
 	from        netip.AddrPort
@@ -366,10 +367,10 @@ func TestOverRealMulticast(t *testing.T) {
 		select {
 		case <-pair.hears.Changed():
 		case <-time.After(10 * time.Second):
-			t.Fatal("nobody is heard")
+			t.Fatal("no beat was received")
 		}
 		if got := pair.hears.Nodes(time.Now()); len(got) != 1 || got[0].From.String() != pair.from {
-			t.Errorf("hears %d nodes, the first from %v, want one from %v", len(got), got[0].From, pair.from)
+			t.Errorf("got %d nodes, the first from %v; want one from %v", len(got), got[0].From, pair.from)
 		}
 	}
 }

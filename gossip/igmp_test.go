@@ -8,39 +8,40 @@ import (
 	"backhand/gossip/node"
 )
 
-// aSwitch is a network with its faults, and what a host behind it hears of peers that beat once a second. Seconds.
-type aSwitch struct {
+// A simSwitch simulates a faulty network, as seen by a host whose peers send one beat per second.
+// Times are in seconds.
+type simSwitch struct {
 	peers   int
-	forgets float64    // so long after the join; 0: never
-	cut     [2]float64 // from, to: nothing comes, whoever joins
-	dead    float64    // from then on the peers are; 0: never
-	anew    float64    // they are started again then
-	deaf    bool       // our own beats do not come back
-	useless bool       // joining again does not help
+	forgets float64    // time after a join until the membership expires; 0 for never
+	cut     [2]float64 // start and end of an outage that rejoining does not fix
+	dead    float64    // when the peers die; 0 for never
+	restart float64    // when the peers restart
+	deaf    bool       // the host's own beats do not loop back
+	useless bool       // rejoining has no effect
 }
 
-// outcome is what came of it.
+// outcome is the result of a simulation.
 type outcome struct {
-	rejoins   int
-	longest   float64 // silence
-	silences  int     // of more than two seconds
-	told      bool    // at the end
-	everTold  bool
-	firstTold float64
-	text      string
+	rejoins       int
+	longest       float64 // longest silence
+	silences      int     // number of silences over two seconds
+	reported      bool    // the finding is reported at the end
+	everReported  bool
+	firstReported float64
+	text          string
 }
 
-func (sw aSwitch) run(to float64) (o outcome) {
+func (sw simSwitch) run(to float64) (o outcome) {
 	var s snoopingDetector
-	joined, since := 0.0, 0.0 // last join; when the switch learned of us
+	joined, since := 0.0, 0.0 // last join; last join that the switch saw
 	heard := 0.0
 	for now := 0.0; now <= to; now += 0.25 {
 		boot := uint64(1)
-		if sw.anew != 0 && now >= sw.anew {
+		if sw.restart != 0 && now >= sw.restart {
 			boot = 2
 		}
 		known := sw.forgets == 0 || now-since < sw.forgets
-		up := (now < sw.cut[0] || now >= sw.cut[1]) && (sw.dead == 0 || now < sw.dead || sw.anew != 0 && now >= sw.anew)
+		up := (now < sw.cut[0] || now >= sw.cut[1]) && (sw.dead == 0 || now < sw.dead || sw.restart != 0 && now >= sw.restart)
 		if known && up && now == float64(int(now)) {
 			if gap := now - heard; gap > 2 {
 				o.silences++
@@ -65,9 +66,9 @@ func (sw aSwitch) run(to float64) (o outcome) {
 				since = now
 			}
 		}
-		o.told = s.shouldReport()
-		if o.told && !o.everTold {
-			o.everTold, o.firstTold = true, now
+		o.reported = s.shouldReport()
+		if o.reported && !o.everReported {
+			o.everReported, o.firstReported = true, now
 		}
 	}
 	o.longest = max(o.longest, to-heard)
@@ -78,88 +79,88 @@ func (sw aSwitch) run(to float64) (o outcome) {
 func TestSnooping(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
-		net   aSwitch
+		net   simSwitch
 		to    float64
 		holds func(o outcome) bool
 	}{
 		{
-			"a switch that forgets after 260 s is named within three seconds",
-			aSwitch{peers: 4, forgets: 260},
+			"expiry after 260 s is reported within three seconds",
+			simSwitch{peers: 4, forgets: 260},
 			264,
-			func(o outcome) bool { return o.told && o.firstTold >= 261 && o.firstTold <= 263.5 },
+			func(o outcome) bool { return o.reported && o.firstReported >= 261 && o.firstReported <= 263.5 },
 		},
 		{
-			"and costs two short silences, then none in an hour",
-			aSwitch{peers: 4, forgets: 260},
+			"expiry causes only two short silences in an hour",
+			simSwitch{peers: 4, forgets: 260},
 			3600,
 			func(o outcome) bool {
-				return o.told && o.silences == 2 && o.longest <= 5 && o.rejoins > 40 && o.rejoins < 60
+				return o.reported && o.silences == 2 && o.longest <= 5 && o.rejoins > 40 && o.rejoins < 60
 			},
 		},
 		{
-			"if joining again does not help it is still done once a minute",
-			aSwitch{peers: 4, forgets: 260, useless: true},
+			"rejoins once a minute even if it does not help",
+			simSwitch{peers: 4, forgets: 260, useless: true},
 			860,
-			func(o outcome) bool { return o.told && o.rejoins == 10 },
+			func(o outcome) bool { return o.reported && o.rejoins == 10 },
 		},
 		{
-			"without our own beats it is something else",
-			aSwitch{peers: 4, forgets: 260, deaf: true},
+			"not reported if own beats do not loop back",
+			simSwitch{peers: 4, forgets: 260, deaf: true},
 			860,
-			func(o outcome) bool { return !o.everTold && o.rejoins == 0 },
+			func(o outcome) bool { return !o.everReported && o.rejoins == 0 },
 		},
 		{
-			"a silence after half a minute is something else",
-			aSwitch{peers: 4, dead: 30},
+			"silence after 30 s is not reported",
+			simSwitch{peers: 4, dead: 30},
 			860,
-			func(o outcome) bool { return !o.everTold && o.rejoins == 0 },
+			func(o outcome) bool { return !o.everReported && o.rejoins == 0 },
 		},
 		{
-			"and so is one after an hour",
-			aSwitch{peers: 4, dead: 3600},
+			"silence after an hour is not reported",
+			simSwitch{peers: 4, dead: 3600},
 			4000,
-			func(o outcome) bool { return !o.everTold && o.rejoins == 0 },
+			func(o outcome) bool { return !o.everReported && o.rejoins == 0 },
 		},
 		{
-			"one that ends by itself is over",
-			aSwitch{peers: 4, cut: [2]float64{200, 220}},
+			"finding clears when the outage ends by itself",
+			simSwitch{peers: 4, cut: [2]float64{200, 220}},
 			230,
-			func(o outcome) bool { return o.everTold && !o.told && o.rejoins == 1 },
+			func(o outcome) bool { return o.everReported && !o.reported && o.rejoins == 1 },
 		},
 		{
-			"a short one in the wrong minute is forgotten",
-			aSwitch{peers: 4, cut: [2]float64{200, 204}},
+			"short outage at a typical expiry time is forgotten",
+			simSwitch{peers: 4, cut: [2]float64{200, 204}},
 			1000,
-			func(o outcome) bool { return !o.told && o.rejoins == 1 },
+			func(o outcome) bool { return !o.reported && o.rejoins == 1 },
 		},
 		{
-			"peers that are started anew do not prove it",
-			aSwitch{peers: 4, dead: 200, anew: 204},
+			"restarted peers do not confirm snooping",
+			simSwitch{peers: 4, dead: 200, restart: 204},
 			210,
-			func(o outcome) bool { return !o.told },
+			func(o outcome) bool { return !o.reported },
 		},
 		{
-			"a single peer may have died",
-			aSwitch{peers: 1, dead: 200},
+			"one silence of a single peer is not reported",
+			simSwitch{peers: 1, dead: 200},
 			860,
-			func(o outcome) bool { return !o.everTold },
+			func(o outcome) bool { return !o.everReported },
 		},
 		{
-			"but not twice",
-			aSwitch{peers: 1, forgets: 260},
+			"two silences of a single peer are reported",
+			simSwitch{peers: 1, forgets: 260},
 			900,
-			func(o outcome) bool { return o.told && o.firstTold > 520 && o.silences == 2 },
+			func(o outcome) bool { return o.reported && o.firstReported > 520 && o.silences == 2 },
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if o := tc.net.run(tc.to); !tc.holds(o) {
-				t.Errorf("%+v", o)
+				t.Errorf("unexpected outcome %+v", o)
 			}
 		})
 	}
 }
 
-// Of a switch that was cured nothing is said any more an hour and ten minutes later.
+// After the switch is fixed, the finding clears in 70 minutes.
 func TestSnoopingFindingClears(t *testing.T) {
 	var s snoopingDetector
 	joined := 0.0
@@ -180,22 +181,22 @@ func TestSnoopingFindingClears(t *testing.T) {
 			joined = now
 		}
 		if now == 530 && s.phase != snoopingConfirmed {
-			t.Fatal("it was not proven by then")
+			t.Fatal("snooping was not confirmed after the second silence")
 		}
 		if now == 3600 && !s.shouldReport() {
-			t.Error("within the hour nothing is said")
+			t.Error("the finding cleared within the first hour")
 		}
 	}
 	if s.shouldReport() {
-		t.Error("it is still said after three hours")
+		t.Error("the finding is still reported after three hours")
 	}
 }
 
 func TestSnoopingFindingListsRemedies(t *testing.T) {
-	text := aSwitch{peers: 4, forgets: 260}.run(264).text
+	text := simSwitch{peers: 4, forgets: 260}.run(264).text
 	for _, want := range []string{"all 4 peers", "239.255.221.20:4445,1", "enable an IGMP querier", "disable IGMP snooping", "gossip.peers"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q does not say %q", text, want)
+			t.Errorf("%q does not contain %q", text, want)
 		}
 	}
 }

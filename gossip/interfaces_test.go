@@ -29,33 +29,33 @@ func TestChooseSendPath(t *testing.T) {
 		to, iface, source string
 		want              string
 	}{
-		"by source":                          {to4, "", "10.58.4.1", "eth0 10.58.4.1"},
-		"by second address":                  {to4, "", "10.58.4.9", "eth0 10.58.4.9"},
-		"by source in IPv6 clothes":          {to4, "", "::ffff:10.58.4.1", "eth0 10.58.4.1"},
-		"any loopback address is on lo":      {to4, "", "127.0.0.2", "lo 127.0.0.2"},
-		"by interface":                       {to4, "eth0", "", "eth0 10.58.4.1"},
-		"interface and source differ":        {to4, "eth0", "127.0.0.1", "eth0 127.0.0.1"},
-		"the neighbour's address":            {to4, "", "10.58.4.2", "no interface has the address 10.58.4.2: want one of " + all},
-		"no such interface":                  {to4, "eth7", "10.58.4.1", `unknown interface "eth7": want one of ` + all},
-		"interface without address":          {to4, "eth1", "", `interface "eth1" has no IPv4 address`},
-		"interface without address, source":  {to4, "eth1", "10.58.4.1", `interface "eth1" has no IPv4 address`},
-		"interface with IPv6 alone":          {to4, "eth2", "", `interface "eth2" has no IPv4 address`},
-		"neither":                            {to4, "", "", "no interface or source"},
-		"source is everybody":                {to4, "", "0.0.0.0", "cannot send beats from 0.0.0.0"},
-		"source is a group, interface known": {to4, "eth0", "239.1.1.1", "cannot send beats from 239.1.1.1"},
-		"an IPv6 source to IPv4":             {to4, "", "fd58:4::1", "eth0 10.58.4.1"},
-		"nobody's IPv6 source to IPv4":       {to4, "", "2001:db8::1", "no interface has the address 2001:db8::1"},
+		"by source":                             {to4, "", "10.58.4.1", "eth0 10.58.4.1"},
+		"by second address":                     {to4, "", "10.58.4.9", "eth0 10.58.4.9"},
+		"by IPv4-mapped source":                 {to4, "", "::ffff:10.58.4.1", "eth0 10.58.4.1"},
+		"any loopback address is on lo":         {to4, "", "127.0.0.2", "lo 127.0.0.2"},
+		"by interface":                          {to4, "eth0", "", "eth0 10.58.4.1"},
+		"interface and source differ":           {to4, "eth0", "127.0.0.1", "eth0 127.0.0.1"},
+		"address of another host":               {to4, "", "10.58.4.2", "no interface has the address 10.58.4.2: want one of " + all},
+		"no such interface":                     {to4, "eth7", "10.58.4.1", `unknown interface "eth7": want one of ` + all},
+		"interface without address":             {to4, "eth1", "", `interface "eth1" has no IPv4 address`},
+		"interface without address, source":     {to4, "eth1", "10.58.4.1", `interface "eth1" has no IPv4 address`},
+		"interface with IPv6 alone":             {to4, "eth2", "", `interface "eth2" has no IPv4 address`},
+		"neither":                               {to4, "", "", "no interface or source"},
+		"unspecified source":                    {to4, "", "0.0.0.0", "cannot send beats from 0.0.0.0"},
+		"multicast source with an interface":    {to4, "eth0", "239.1.1.1", "cannot send beats from 239.1.1.1"},
+		"IPv6 source for an IPv4 group":         {to4, "", "fd58:4::1", "eth0 10.58.4.1"},
+		"unknown IPv6 source for an IPv4 group": {to4, "", "2001:db8::1", "no interface has the address 2001:db8::1"},
 
-		"IPv6 by source":                {to6, "", "fd58:4::1", "eth0 fd58:4::1"},
-		"IPv6 by IPv4 source":           {to6, "", "10.58.4.1", "eth0 fd58:4::1"},
-		"IPv6 by interface":             {to6, "eth0", "", "eth0 fd58:4::1"},
-		"IPv6 by link-local source":     {to6, "", "fe80::1", "eth0 fe80::1%2"},
-		"IPv6 where all is link-local":  {to6, "eth2", "10.58.4.1", "eth2 fe80::2%4"},
-		"IPv6 on lo":                    {to6, "", "127.0.0.1", "lo ::1"},
-		"IPv6 source is everybody":      {to6, "", "::", "cannot send beats from ::"},
-		"IPv6 source is a group":        {to6, "eth0", "ff05::1", "cannot send beats from ff05::1"},
-		"IPv6 without any address":      {to6, "eth1", "", `interface "eth1" has no IPv6 address`},
-		"IPv6 interface of another one": {to6, "eth2", "fd58:4::1", "eth2 fd58:4::1"},
+		"IPv6 by source":                      {to6, "", "fd58:4::1", "eth0 fd58:4::1"},
+		"IPv6 by IPv4 source":                 {to6, "", "10.58.4.1", "eth0 fd58:4::1"},
+		"IPv6 by interface":                   {to6, "eth0", "", "eth0 fd58:4::1"},
+		"IPv6 by link-local source":           {to6, "", "fe80::1", "eth0 fe80::1%2"},
+		"IPv6 with only a link-local address": {to6, "eth2", "10.58.4.1", "eth2 fe80::2%4"},
+		"IPv6 on lo":                          {to6, "", "127.0.0.1", "lo ::1"},
+		"IPv6 unspecified source":             {to6, "", "::", "cannot send beats from ::"},
+		"IPv6 multicast source":               {to6, "eth0", "ff05::1", "cannot send beats from ff05::1"},
+		"IPv6 without any address":            {to6, "eth1", "", `interface "eth1" has no IPv6 address`},
+		"IPv6 source from another interface":  {to6, "eth2", "fd58:4::1", "eth2 fd58:4::1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dst, err := ParseDestination(tc.to)
@@ -83,6 +83,6 @@ func TestChooseSendPath(t *testing.T) {
 func TestSendPathWithoutAddresses(t *testing.T) {
 	_, err := chooseSendPath([]hostInterface{{net.Interface{Name: "eth1"}, nil}}, SocketConfig{Source: netip.MustParseAddr("10.1.1.1")})
 	if err == nil || !strings.Contains(err.Error(), "no interface has an address") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that no interface has an address", err)
 	}
 }

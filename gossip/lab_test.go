@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// net6 is the network of a lab's hosts in IPv6: host i has fd58:4::i.
+// net6 is the lab's IPv6 network. Host i has the address fd58:4::i.
 var net6 = netip.MustParsePrefix("fd58:4::/64")
 
 func addr6(h *lab.Host) netip.Addr {
@@ -22,7 +22,7 @@ func addr6(h *lab.Host) netip.Addr {
 	return netip.AddrFrom16(a)
 }
 
-// newLab6 makes a lab whose hosts have addresses of IPv6 as well.
+// newLab6 returns a lab whose hosts also have IPv6 addresses.
 func newLab6(t *testing.T, hosts int) *lab.Lab {
 	t.Helper()
 	l := lab.New(t, hosts)
@@ -30,13 +30,13 @@ func newLab6(t *testing.T, hosts int) *lab.Lab {
 		p := netip.PrefixFrom(addr6(h), net6.Bits())
 		// Without nodad the address could not be used for the first two seconds.
 		if out, err := h.Command(t.Context(), "ip", "-6", "addr", "add", p.String(), "dev", h.Dev, "nodad").CombinedOutput(); err != nil {
-			t.Fatalf("an IPv6 address for %s: %v: %s", h.Name, err, out)
+			t.Fatalf("adding an IPv6 address to %s: %v: %s", h.Name, err, out)
 		}
 	}
 	return l
 }
 
-// openAt opens a transport at a host, which is open until the test ends.
+// openAt opens a transport on a host and closes it when the test ends.
 func openAt(t *testing.T, h *lab.Host, open func() (gossip.Transport, error)) gossip.Transport {
 	t.Helper()
 	var tr gossip.Transport
@@ -59,11 +59,11 @@ func groupAt(t *testing.T, h *lab.Host, dst string, source netip.Addr) gossip.Tr
 	return openAt(t, h, func() (gossip.Transport, error) { return gossip.Open(d, gossip.SocketConfig{Source: source}) })
 }
 
-// hearsFirst fails unless the next that comes is this.
-func hearsFirst(t *testing.T, ear gossip.Transport, want string) {
+// mustReceive checks that the next datagram on tr is want.
+func mustReceive(t *testing.T, tr gossip.Transport, want string) {
 	t.Helper()
-	if got, err := next(ear, 5*time.Second); got != want || err != nil {
-		t.Errorf("%v heard %q, %v; want %q", ear, got, err, want)
+	if got, err := next(tr, 5*time.Second); got != want || err != nil {
+		t.Errorf("%v received %q, %v; want %q", tr, got, err, want)
 	}
 }
 
@@ -96,16 +96,17 @@ func TestMulticastIPv6(t *testing.T) {
 			text := fmt.Sprintf("by %p", from)
 			send(t, from, text)
 			for _, ear := range all {
-				hearsFirst(t, ear, text)
+				mustReceive(t, ear, text)
 			}
 		}
 	})
-	t.Run("how far it goes", func(t *testing.T) { howFarItGoes(t, one, two) })
-	t.Run("only its destination is heard", func(t *testing.T) { onlyTheDestination(t, one, two) })
+	t.Run("hop limit and scope", func(t *testing.T) { checkHopLimitAndScope(t, one, two) })
+	t.Run("receives only its own group", func(t *testing.T) { checkOnlyOwnGroup(t, one, two) })
 }
 
-// howFarItGoes sends with a hop limit, and to a scope, that end at the host, and then further.
-func howFarItGoes(t *testing.T, one, two *lab.Host) {
+// checkHopLimitAndScope checks that hop limit 0 and interface-local scope keep a datagram on the
+// host.
+func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 	const onHost = "[ff01::db8:4445]:4445,1"
 	near, near1 := groupAt(t, one, "[ff05::db8:4445]:4445,0", addr6(one)), groupAt(t, one, onHost, addr6(one))
 	far := groupAt(t, one, group6, addr6(one))
@@ -114,21 +115,22 @@ func howFarItGoes(t *testing.T, one, two *lab.Host) {
 	send(t, near1, "near")
 	send(t, near, "near")
 	send(t, far, "far")
-	hearsFirst(t, here1, "near")
-	hearsFirst(t, here, "near")
-	hearsFirst(t, here, "far")
-	hearsFirst(t, there, "far")
+	mustReceive(t, here1, "near")
+	mustReceive(t, here, "near")
+	mustReceive(t, here, "far")
+	mustReceive(t, there, "far")
 	if got, err := next(there1, 100*time.Millisecond); err == nil {
-		t.Errorf("what is for one host came to another: %q", got)
+		t.Errorf("an interface-local datagram reached another host: %q", got)
 	}
 }
 
-// onlyTheDestination sends to another group that the host is in, on the same port, and to the host alone.
-func onlyTheDestination(t *testing.T, one, two *lab.Host) {
+// checkOnlyOwnGroup checks that a transport ignores datagrams on its port that are for another
+// group or are unicast.
+func checkOnlyOwnGroup(t *testing.T, one, two *lab.Host) {
 	const other = "[ff05::db8:4446]:4445,1"
 	ear, otherEar := groupAt(t, two, group6, addr6(two)), groupAt(t, two, other, addr6(two))
 	send(t, groupAt(t, one, other, addr6(one)), "not for you")
-	hearsFirst(t, otherEar, "not for you")
+	mustReceive(t, otherEar, "not for you")
 	c, err := one.Dial(t.Context(), "udp", netip.AddrPortFrom(addr6(two), 4445).String())
 	if err != nil {
 		t.Fatal(err)
@@ -138,17 +140,17 @@ func onlyTheDestination(t *testing.T, one, two *lab.Host) {
 		t.Fatal(err)
 	}
 	send(t, groupAt(t, one, group6, addr6(one)), "for you")
-	hearsFirst(t, ear, "for you")
+	mustReceive(t, ear, "for you")
 }
 
-// A source that is valid on the local network alone needs the interface to go with it.
+// A link-local source address works only together with an interface.
 func TestMulticastFromALinkLocalAddress(t *testing.T) {
-	l := lab.New(t, 2) // with no other addresses of IPv6
+	l := lab.New(t, 2) // no other IPv6 addresses
 	var all []gossip.Transport
 	var from netip.Addr
 	for _, h := range l.Hosts() {
 		var tr gossip.Transport
-		lab.Eventually(t, 10*time.Second, func() error { // the kernel first asks whether the address is another's
+		lab.Eventually(t, 10*time.Second, func() error { // wait for duplicate address detection
 			return h.Do(func() (err error) {
 				d := gossip.Destination{Addr: netip.MustParseAddrPort("[ff02::db8:4445]:4445"), TTL: 1}
 				tr, err = gossip.Open(d, gossip.SocketConfig{Interface: h.Dev})
@@ -169,11 +171,11 @@ func TestMulticastFromALinkLocalAddress(t *testing.T) {
 		return err
 	})
 	if !from.IsLinkLocalUnicast() || from.Zone() != "" {
-		t.Errorf("it came from %v, want a link-local address as it would stand in gossip.accept", from)
+		t.Errorf("got source %v, want a link-local address without a zone, as in gossip.accept", from)
 	}
 }
 
-// Three hosts find one another by each way that there is, and by all of them together.
+// Three hosts discover each other over each transport, and over all of them at once.
 func TestThreeHostsByEachTransport(t *testing.T) {
 	l := newLab6(t, 3)
 	accept := []netip.Prefix{net6, netip.MustParsePrefix("10.58.4.0/24"), netip.MustParsePrefix("127.0.0.0/8")}
@@ -196,8 +198,8 @@ func TestThreeHostsByEachTransport(t *testing.T) {
 		open []func(h *lab.Host) gossip.Transport
 	}{
 		{"unicast peers", []func(h *lab.Host) gossip.Transport{peersAt(addr4)}},
-		{"unicast peers of IPv6", []func(h *lab.Host) gossip.Transport{peersAt(addr6)}},
-		{"a group of IPv6", []func(h *lab.Host) gossip.Transport{open6}},
+		{"IPv6 unicast peers", []func(h *lab.Host) gossip.Transport{peersAt(addr6)}},
+		{"IPv6 multicast", []func(h *lab.Host) gossip.Transport{open6}},
 		{"all on one port", []func(h *lab.Host) gossip.Transport{open4, open6, peersAt(addr4)}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -207,13 +209,13 @@ func TestThreeHostsByEachTransport(t *testing.T) {
 				for _, open := range row.open {
 					transports = append(transports, open(h))
 				}
-				all = append(all, speak(t, h.Name, accept, transports...))
+				all = append(all, startSpeaker(t, h.Name, accept, transports...))
 			}
 			for i, s := range all {
 				s.hears(t, append(append([]*speaker{}, all[:i]...), all[i+1:]...)...)
 				c := s.Counters()
 				if c.SendErrors != 0 || c.Dropped[gossip.DropCIDR] != 0 || c.Clones != 0 {
-					t.Errorf("host %d counted %+v", i+1, c)
+					t.Errorf("host %d: got counters %+v, want no errors, CIDR drops or clones", i+1, c)
 				}
 			}
 		})

@@ -11,14 +11,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// life says when a peer beats: from the start, or from born on, to until; and again from again on. Seconds.
+// A life describes when a peer sends beats: from born to until, and then from again onward. Times
+// are in seconds.
 type life struct {
 	born, until, again float64
-	left               float64 // it says then that it leaves, and is silent
+	left               float64 // when it announces that it is leaving and stops
 	interval           float64 // default 1
 }
 
-// at returns the peer as it is known at that time; nil if it was not heard yet. All beat at other fractions of a second.
+// at returns the peer's state at time now, or nil before its first beat. Each peer sends at a
+// different fraction of a second.
 func (l life) at(number int, now float64) *node.Node {
 	every := l.interval
 	if every == 0 {
@@ -52,7 +54,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 func epoch() time.Time { return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) }
 
-// peersAt returns all that are known then.
+// peersAt returns the peers that are known at time now.
 func peersAt(lives []life, now float64) (nodes []*node.Node) {
 	for i, l := range lives {
 		if n := l.at(i+1, now); n != nil {
@@ -74,52 +76,52 @@ func TestIsolationDetector(t *testing.T) {
 		name  string
 		peers []life
 		at    float64
-		want  string // suspects, by number
+		want  string // numbers of the suspects
 	}{
-		{"while all are heard nobody is suspected", to(ever, ever, ever), 100, ""},
-		{"three that fall silent at once are suspects", to(10, 10, 10), 13, "1 2 3"},
-		{"as long as a beat of each may have been lost they are not", to(10, 10, 10), 11.3, ""},
-		{"two are dropped as ever", to(10, 10), 30, ""},
-		{"one that lives on proves that the others are dead", to(10, 10, 10, ever), 30, ""},
-		{"so does one that dies later", to(10, 10, 10, 20), 40, ""},
-		{"one after the other is no silence of all", to(10, 14, 18, 22), 40, ""},
-		{"within two intervals of one another is at once", to(10, 10.5, 11), 15, "1 2 3"},
-		{"who had been silent before is no suspect", to(10, 10, 10, 3), 15, "1 2 3"},
-		{"nor who has left", []life{{until: 10}, {until: 10}, {until: 10}, {until: 10, left: 10}}, 15, "1 2 3"},
-		{"two, and one that has left, are too few", []life{{until: 10}, {until: 10}, {until: 10, left: 10}}, 15, ""},
-		{"it lasts as long as the silence", to(10, 10, 10), 600, "1 2 3"},
+		{"no suspects while all send beats", to(ever, ever, ever), 100, ""},
+		{"three peers that fall silent together are suspects", to(10, 10, 10), 13, "1 2 3"},
+		{"no suspects after a single lost beat", to(10, 10, 10), 11.3, ""},
+		{"two silent peers are too few", to(10, 10), 30, ""},
+		{"a live peer shows that the silent ones are dead", to(10, 10, 10, ever), 30, ""},
+		{"a peer that dies later shows the same", to(10, 10, 10, 20), 40, ""},
+		{"peers that die one by one are not suspects", to(10, 14, 18, 22), 40, ""},
+		{"silences within two intervals count as simultaneous", to(10, 10.5, 11), 15, "1 2 3"},
+		{"a peer that was already silent is not a suspect", to(10, 10, 10, 3), 15, "1 2 3"},
+		{"a peer that left is not a suspect", []life{{until: 10}, {until: 10}, {until: 10}, {until: 10, left: 10}}, 15, "1 2 3"},
+		{"two silent peers and one that left are too few", []life{{until: 10}, {until: 10}, {until: 10, left: 10}}, 15, ""},
+		{"suspicion lasts as long as the silence", to(10, 10, 10), 600, "1 2 3"},
 		{
-			"with its first beat a node is a suspect no more",
+			"a beat clears its sender",
 			[]life{{until: 10, again: 20}, {until: 10}, {until: 10}, {until: 10}},
 			22, "2 3 4",
 		},
 		{
-			"half of them heard is not most",
+			"suspicion remains if only half return",
 			[]life{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10}, {until: 10}},
 			22, "3 4",
 		},
 		{
-			"once most are heard the others are dead",
+			"suspicion ends when most return",
 			[]life{{until: 10, again: 20}, {until: 10, again: 20}, {until: 10, again: 20}, {until: 10}},
 			22, "",
 		},
 		{
-			"who leaves while it lasts is a suspect no more",
+			"leaving clears a suspect",
 			[]life{{until: 10, left: 20}, {until: 10}, {until: 10}, {until: 10}},
 			25, "2 3 4",
 		},
 		{
-			"newcomers in their place end it",
+			"new peers end the suspicion",
 			[]life{{until: 10}, {until: 10}, {until: 10}, {born: 20, until: ever}, {born: 20, until: ever}},
 			25, "",
 		},
 		{
-			"a slow beat is waited for",
+			"waits longer for a long interval",
 			[]life{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
 			112, "",
 		},
 		{
-			"but not for ever",
+			"detects silence with a long interval",
 			[]life{{until: 100, interval: 10}, {until: 100, interval: 10}, {until: 100, interval: 10}},
 			123, "1 2 3",
 		},
@@ -132,7 +134,7 @@ func TestIsolationDetector(t *testing.T) {
 			var got []string
 			for id, addr := range g.Suspects(epoch().Add(seconds(tc.at))) {
 				if addr.Addr().As4()[3] != id[15] {
-					t.Errorf("node %v is asked at %v", id, addr)
+					t.Errorf("node %v has the wrong address %v", id, addr)
 				}
 				got = append(got, fmt.Sprint(id[15]))
 			}
@@ -144,7 +146,7 @@ func TestIsolationDetector(t *testing.T) {
 	}
 }
 
-// A node that was heard once while nobody else is, and then no more, is as good as the others.
+// A node that sends one beat during the isolation and falls silent again becomes a suspect again.
 func TestIsolationRecurs(t *testing.T) {
 	var s isolationDetector
 	peers := []life{{until: 10, again: 20}, {until: 10}, {until: 10}}
@@ -164,17 +166,17 @@ func TestAnyNodeActive(t *testing.T) {
 	table := NewTable(node.ID{1}, 1)
 	now := epoch()
 	if table.anyNodeActive(now) {
-		t.Error("somebody is heard in an empty table")
+		t.Error("anyNodeActive = true for an empty table")
 	}
 	for i := range 5 {
 		n := life{until: 10}.at(i+1, 10)
 		table.nodes[n.ID] = &tableEntry{receivedAt: n.Heard, interval: n.Interval}
 	}
 	if !table.anyNodeActive(now.Add(11 * time.Second)) {
-		t.Error("nobody is heard a second after the last beat")
+		t.Error("anyNodeActive = false one second after the last beat")
 	}
 	if table.anyNodeActive(now.Add(13 * time.Second)) {
-		t.Error("somebody is heard three seconds after the last beat")
+		t.Error("anyNodeActive = true three seconds after the last beat")
 	}
 	if got := table.nodeSummaries(); len(got) != 5 {
 		t.Errorf("%d nodes, want 5", len(got))

@@ -30,10 +30,10 @@ func TestTwoTransportsCountOnce(t *testing.T) {
 		red.Set(gossiptest.Conditions{Loss: 1})
 		time.Sleep(time.Minute)
 		if age := a.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
-			t.Errorf("one of two networks is down, and the peer is %v old", age)
+			t.Errorf("with one of two networks down: got peer age %v, want at most 1.1s", age)
 		}
 		if lines := a.log.with(""); len(lines) != 0 {
-			t.Errorf("logged %q", lines)
+			t.Errorf("logged %q, want nothing", lines)
 		}
 	})
 }
@@ -78,14 +78,14 @@ func TestOutage(t *testing.T) {
 			link.send.Store(false)
 			time.Sleep(10 * time.Second)
 			if down, up := len(a.log.with("cannot send beats; retrying")), len(a.log.with("again")); down != round || up != round {
-				t.Errorf("outage %d: logged %d times that it began, %d that it ended", round, down, up)
+				t.Errorf("outage %d: logged the outage %d times and the recovery %d times, want once per outage", round, down, up)
 			}
 			if age := b.Nodes(time.Now())[0].Age(time.Now()); age > 1100*time.Millisecond {
-				t.Errorf("after outage %d the peer is %v old", round, age)
+				t.Errorf("after outage %d: got peer age %v, want at most 1.1s", round, age)
 			}
 		}
 		if got := a.Counters().SendErrors; got < 100 {
-			t.Errorf("%d errors counted in two minutes", got)
+			t.Errorf("got %d send errors in two minutes, want at least 100", got)
 		}
 	})
 }
@@ -100,15 +100,15 @@ func TestBrokenReceiveIsNoBusyLoop(t *testing.T) {
 		join(t, network, 2)
 		time.Sleep(10 * time.Second)
 		if got := a.Counters().ReceiveErrors; got < 10 || got > 20 {
-			t.Errorf("%d attempts in ten seconds", got)
+			t.Errorf("got %d receive attempts in ten seconds, want 10 to 20", got)
 		}
 		if got := a.log.with("cannot receive beats"); len(got) != 1 {
-			t.Errorf("logged %q", got)
+			t.Errorf("logged %q, want one line", got)
 		}
 		link.receive.Store(false)
 		time.Sleep(3 * time.Second)
-		a.mustSee(t, "when it works again", "www2 up")
-		link.receive.Store(true) // and Run must end all the same, see run
+		a.mustSee(t, "after recovery", "www2 up")
+		link.receive.Store(true) // Run must still return during cleanup
 	})
 }
 
@@ -120,15 +120,15 @@ func TestRunEnds(t *testing.T) {
 		time.Sleep(time.Second)
 		a.stop()
 		if link.closed.Load() != 1 {
-			t.Errorf("the transport was closed %d times", link.closed.Load())
+			t.Errorf("the transport was closed %d times, want once", link.closed.Load())
 		}
 		if err := a.Run(t.Context()); err == nil {
-			t.Error("a second Run did not refuse")
+			t.Error("a second Run succeeded, want an error")
 		}
 		late := &broken{Transport: gossiptest.NewNetwork(1).Transport(address(1))}
 		a.SetTransports([]gossip.Transport{late})
 		if late.closed.Load() != 1 {
-			t.Error("a transport that came too late stays open")
+			t.Error("a transport set after Run returned is still open")
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestSetTransports(t *testing.T) {
 		a.mustSee(t, "on both", "www2 up")
 		b.mustSee(t, "on both", "www1 up")
 		if old.closed.Load() != 1 || kept.closed.Load() != 0 || added.closed.Load() != 0 {
-			t.Error("not the one that went was closed, or not it alone")
+			t.Error("want only the removed transport closed")
 		}
 		a.stop()
 		if kept.closed.Load() != 1 || added.closed.Load() != 1 {
@@ -161,13 +161,13 @@ func TestNoTransports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &agent{}
 		cfg := a.config(1)
-		cfg.Describe = func(time.Time) node.Node { t.Error("asked to describe itself to nobody"); return node.Node{} }
+		cfg.Describe = func(time.Time) node.Node { t.Error("Describe was called without any transport"); return node.Node{} }
 		a.run(t, cfg)
 		time.Sleep(time.Minute)
 		a.Beat()
 		a.Leave(t.Context())
 		if c := a.Counters(); c != (gossip.Counters{}) {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want zeros", c)
 		}
 	})
 }
@@ -190,24 +190,24 @@ func TestNodeThatCannotBeAnnounced(t *testing.T) {
 		a.run(t, cfg)
 		time.Sleep(10 * time.Second)
 		if got := a.log.with("cannot build this node's beat"); len(got) != 1 || !strings.Contains(got[0], "40 bytes") {
-			t.Errorf("logged %q", got)
+			t.Errorf("logged %q, want one line about the 40-byte zone", got)
 		}
 		unfit.Store(false)
 		time.Sleep(2 * time.Second)
 		if c := a.Counters(); c.SendErrors == 0 || c.Sent == 0 {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want both send errors and sent beats", c)
 		}
 	})
 }
 
-// speaker is an agent's gossip over real sockets.
+// speaker is a Gossiper that uses real sockets.
 type speaker struct {
 	*gossip.Gossiper
 	id node.ID
 }
 
-// speak starts one that announces itself until the test ends.
-func speak(t *testing.T, name string, accept []netip.Prefix, transports ...gossip.Transport) *speaker {
+// startSpeaker starts a speaker that sends beats until the test ends.
+func startSpeaker(t *testing.T, name string, accept []netip.Prefix, transports ...gossip.Transport) *speaker {
 	t.Helper()
 	s := &speaker{id: node.NewID()}
 	var err error
@@ -235,7 +235,7 @@ func speak(t *testing.T, name string, accept []netip.Prefix, transports ...gossi
 	return s
 }
 
-// hears waits until the speaker knows exactly these.
+// hears waits until the speaker knows exactly the given peers.
 func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 	t.Helper()
 	var nodes []*node.Node
@@ -247,7 +247,7 @@ func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 		}
 		for _, w := range want {
 			if !known[w.id] {
-				return fmt.Errorf("%d nodes are known, not all of %d", len(nodes), len(want))
+				return fmt.Errorf("%d nodes are known, but not all %d expected ones", len(nodes), len(want))
 			}
 		}
 		if len(nodes) != len(want) {
@@ -260,7 +260,7 @@ func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 
 var local = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
-// Two groups at once, and peers besides: whoever hears the same beat by all of them knows one node, and has counted once.
+// With two multicast groups and unicast peers, a beat that arrives over all three counts once.
 func TestSeveralTransportsAtOnce(t *testing.T) {
 	t.Parallel()
 	groups := []gossip.Destination{group(), group()}
@@ -271,16 +271,16 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 	peers := peersOf(t, addrs[0].String(), addrs[1].String())
 	var all []*speaker
 	for i, name := range []string{"www1", "www2"} {
-		all = append(all, speak(t, name, local, open(t, groups[0], loopback), open(t, groups[1], loopback),
+		all = append(all, startSpeaker(t, name, local, open(t, groups[0], loopback), open(t, groups[1], loopback),
 			listenUnicast(t, gossip.UnicastConfig{Listen: addrs[i], Peers: peers})))
 	}
-	www3 := speak(t, "www3", local, open(t, groups[1], loopback)) // which is in one of the groups alone
+	www3 := startSpeaker(t, "www3", local, open(t, groups[1], loopback)) // in only one of the groups
 	all[0].hears(t, all[1], www3)
 	all[1].hears(t, all[0], www3)
 	www3.hears(t, all[0], all[1])
 
-	// Each beat of the one comes three times to the other, and is taken once: the sequence of what is known never goes back,
-	// and two of three are replays.
+	// Each beat arrives three times and is accepted once. So the sequence number never decreases,
+	// and two of three datagrams are replays.
 	var last uint64
 	lab.Eventually(t, 10*time.Second, func() error {
 		for _, n := range all[0].Nodes(time.Now()) {
@@ -293,13 +293,13 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 			last = n.Sequence
 		}
 		if last < 20 {
-			return fmt.Errorf("%d beats were heard", last)
+			return fmt.Errorf("received %d beats, want at least 20", last)
 		}
 		return nil
 	})
 	c := all[0].Counters()
 	if replays := c.Dropped[gossip.DropReplay]; replays < 2*(last-2) || replays > 2*(last+2) {
-		t.Errorf("%d replays of a node with %d beats by three ways", replays, last)
+		t.Errorf("got %d replays for %d beats over three transports, want two per beat", replays, last)
 	}
 	for _, r := range []gossip.Reason{gossip.DropCIDR, gossip.DropMagic, gossip.DropMalformed, gossip.DropFull} {
 		if c.Dropped[r] != 0 {
@@ -307,11 +307,11 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 		}
 	}
 	if c.Clones != 0 || c.SendErrors != 0 {
-		t.Errorf("counters %+v", c)
+		t.Errorf("got counters %+v, want no clones or send errors", c)
 	}
 }
 
-// A node that serves much sends several datagrams a beat, of which each comes by both groups.
+// A node with many farms splits each beat into several datagrams. Each arrives over both groups.
 func TestPartsOverSeveralGroups(t *testing.T) {
 	groups := []gossip.Destination{group(), group()}
 	for _, g := range groups {
@@ -325,13 +325,13 @@ func TestPartsOverSeveralGroups(t *testing.T) {
 	n.ID, n.Boot, n.Sequence, n.Interval, n.VersionMin, n.VersionMax = big.id, 1, 1, time.Second, wire.VersionMin, wire.VersionMax
 	parts, err := wire.Append(nil, &n, wire.HashCluster(t.Name()), nil)
 	if err != nil || len(parts) < 2 {
-		t.Fatalf("%d parts, %v", len(parts), err)
+		t.Fatalf("got %d parts, error %v; want at least 2", len(parts), err)
 	}
-	ear := speak(t, "ear", local, open(t, groups[0], loopback), open(t, groups[1], loopback))
+	ear := startSpeaker(t, "ear", local, open(t, groups[0], loopback), open(t, groups[1], loopback))
 	senders := []gossip.Transport{open(t, groups[0], loopback), open(t, groups[1], loopback)}
 	for i := range parts {
 		for j, s := range senders {
-			if err := s.Send(parts[(i+j)%len(parts)]); err != nil { // by the second group in another order
+			if err := s.Send(parts[(i+j)%len(parts)]); err != nil { // the second group gets them in a different order
 				t.Fatal(err)
 			}
 		}
@@ -342,7 +342,7 @@ func TestPartsOverSeveralGroups(t *testing.T) {
 			return fmt.Errorf("%d farms, want %d", got, node.MaxFarms)
 		}
 		if got := ear.Counters().Dropped[gossip.DropReplay]; got != uint64(len(parts)) {
-			return fmt.Errorf("%d replays of %d datagrams", got, len(parts))
+			return fmt.Errorf("got %d replays, want %d", got, len(parts))
 		}
 		return nil
 	})

@@ -31,7 +31,7 @@ func TestRepliesToNewcomersAreBounded(t *testing.T) {
 	}
 	listed := &peerAddrs{[]netip.AddrPort{addr(1)}, map[netip.AddrPort]bool{addr(1): true}}
 	if got := len(s.addRecipients(listed, 100, now)); got != maxNewcomers {
-		t.Errorf("%d recipients once DNS lists one of them, want %d", got, maxNewcomers)
+		t.Errorf("got %d recipients after DNS lists one of them, want %d", got, maxNewcomers)
 	}
 	if got := s.addRecipients(nobody, 100, now.Add(2*time.Minute)); len(got) > 0 || s.len() > 0 {
 		t.Errorf("silent newcomers still get beats: %v", got)

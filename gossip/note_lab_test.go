@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Three hosts that have a key tell one another by real multicast, and one that has none speaks in between in their name.
+// Three hosts with a key exchange notes over real multicast. A fourth host without the key tries to
+// impersonate one of them.
 func TestNotesBetweenHosts(t *testing.T) {
 	const dst = "239.255.221.20:4445,1"
 	l := lab.New(t, 4)
@@ -23,11 +24,11 @@ func TestNotesBetweenHosts(t *testing.T) {
 	var all []*talker
 	for n := range byte(3) {
 		h := l.Host(int(n) + 1)
-		all = append(all, talks(t, n+1, accept, keys, groupAt(t, h, dst, h.Addr)))
+		all = append(all, startTalker(t, n+1, accept, keys, groupAt(t, h, dst, h.Addr)))
 	}
-	converse(t, all...)
+	exchangeNotes(t, all...)
 
-	before := all[1].ear.notes()
+	before := all[1].inbox.notes()
 	intruder := groupAt(t, l.Host(4), dst, l.Host(4).Addr)
 	forger, err := wire.NewKeyring(t.Name(), []wire.Key{wire.NewKey(1)}, wire.Enforce)
 	if err != nil {
@@ -47,7 +48,7 @@ func TestNotesBetweenHosts(t *testing.T) {
 	lab.Eventually(t, 10*time.Second, func() error {
 		for _, l := range all {
 			if c := l.Counters().Dropped; c[gossip.DropUnsealed] != 1 || c[gossip.DropForged] != 1 {
-				return fmt.Errorf("www%d dropped %v, want one that is not sealed and one that is forged", l.number, c)
+				return fmt.Errorf("www%d: got drops %v, want one unencrypted and one forged", l.number, c)
 			}
 		}
 		return nil
@@ -56,8 +57,8 @@ func TestNotesBetweenHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lab.Eventually(t, 10*time.Second, func() error {
-		if got := all[1].ear.notes(); len(got) != len(before)+1 || got[len(before)] != "none is by 1" {
-			return fmt.Errorf("heard %q, want one more than %d", got, len(before))
+		if got := all[1].inbox.notes(); len(got) != len(before)+1 || got[len(before)] != "none is by 1" {
+			return fmt.Errorf("received %q, want one note after the first %d", got, len(before))
 		}
 		return nil
 	})

@@ -14,21 +14,21 @@ import (
 	"backhand/gossip/wire"
 )
 
-// talker is an agent's gossip over real sockets, and what it is told.
+// talker is a Gossiper on real sockets that records the notes it receives.
 type talker struct {
 	*gossip.Gossiper
 	number byte
-	ear    ear
+	inbox  inbox
 }
 
-// talks starts agent n, which announces itself until the test ends.
-func talks(t *testing.T, n byte, accept []netip.Prefix, keys *wire.Keyring, transports ...gossip.Transport) *talker {
+// startTalker starts agent n, which sends beats until the test ends.
+func startTalker(t *testing.T, n byte, accept []netip.Prefix, keys *wire.Keyring, transports ...gossip.Transport) *talker {
 	t.Helper()
 	l := &talker{number: n}
 	var err error
 	l.Gossiper, err = gossip.New(gossip.Config{
 		Cluster: t.Name(), ID: node.ID{0: 0xaa, 15: n}, Boot: 1, Interval: 100 * time.Millisecond, Accept: accept, Keys: keys,
-		Transports: transports, Told: l.ear.told,
+		Transports: transports, Told: l.inbox.told,
 		Describe: func(time.Time) node.Node {
 			return node.Node{Name: fmt.Sprintf("www%d", n), State: node.Up, Addr: netip.MustParseAddrPort("127.0.0.1:80")}
 		},
@@ -57,9 +57,9 @@ func testRing(t *testing.T) *wire.Keyring {
 	return k
 }
 
-// converse waits until all know one another, has each tell something several times, and checks that each of the others hears
-// each of that once.
-func converse(t *testing.T, all ...*talker) {
+// exchangeNotes waits until all agents know each other, has each send several notes, and checks
+// that every other agent receives each note once.
+func exchangeNotes(t *testing.T, all ...*talker) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
 		for _, l := range all {
@@ -88,8 +88,8 @@ func converse(t *testing.T, all ...*talker) {
 		}
 		slices.Sort(want)
 		lab.Eventually(t, 10*time.Second, func() error {
-			if got := slices.Sorted(slices.Values(l.ear.notes())); !slices.Equal(got, want) {
-				return fmt.Errorf("www%d heard %d notes, want %d: %q", l.number, len(got), len(want), got)
+			if got := slices.Sorted(slices.Values(l.inbox.notes())); !slices.Equal(got, want) {
+				return fmt.Errorf("www%d received %d notes, want %d: %q", l.number, len(got), len(want), got)
 			}
 			return nil
 		})
@@ -131,12 +131,12 @@ func TestNotesOverRealSockets(t *testing.T) {
 						Listen: addrs[i], Peers: peersOf(t, addrs[0].String(), addrs[1].String(), addrs[2].String()),
 					}))
 				}
-				all = append(all, talks(t, byte(i+1), local, keys, transports...))
+				all = append(all, startTalker(t, byte(i+1), local, keys, transports...))
 			}
-			converse(t, all...)
+			exchangeNotes(t, all...)
 			for _, l := range all {
 				if twice := l.Counters().Dropped[gossip.DropReplay]; (twice > 0) != (len(groups) > 1) {
-					t.Errorf("www%d heard %d datagrams twice", l.number, twice)
+					t.Errorf("www%d dropped %d duplicates, want some only with several transports", l.number, twice)
 				}
 			}
 		})

@@ -13,78 +13,78 @@ import (
 	"backhand/gossip/wire"
 )
 
-// note returns one of node 2.
+// note returns a note from node 2.
 func note(boot, sequence uint64) *wire.Note {
 	return &wire.Note{ID: id(2), Boot: boot, Sequence: sequence, Payload: []byte("x")}
 }
 
-// proved returns the note as one that came sealed.
-func proved(n *wire.Note) *wire.Note {
+// sealedNote marks the note as received encrypted.
+func sealedNote(n *wire.Note) *wire.Note {
 	n.Key = 1
 	return n
 }
 
-// Notes and beats are heard a second apart, but for those that say otherwise.
+// Each step advances the clock and then delivers a beat or a note.
 func TestObserveNoteChecksSender(t *testing.T) {
 	const second = time.Second
 	type step struct {
 		after time.Duration
-		beat  *wire.Beat // or
+		beat  *wire.Beat // set either beat or note
 		note  *wire.Note
 		want  Result
 	}
 	listed := func(s ...step) []step { return append([]step{{0, beat(1, 1, "a"), nil, Added}}, s...) }
 	sealing := func(s ...step) []step { return append([]step{{0, sealed(beat(1, 1, "a")), nil, Added}}, s...) }
 	for name, steps := range map[string][]step{
-		"of a node whose beats are heard": listed(step{second, nil, note(1, 1), Updated}),
-		"of one that was never heard":     {{0, nil, note(1, 1), Stranger}},
-		"of one that is silent":           listed(step{6 * second, nil, note(1, 1), Updated}, step{second, nil, note(1, 2), Stranger}),
-		"of one that is heard again": listed(
+		"live sender":    listed(step{second, nil, note(1, 1), Updated}),
+		"unknown sender": {{0, nil, note(1, 1), Stranger}},
+		"silent sender":  listed(step{6 * second, nil, note(1, 1), Updated}, step{second, nil, note(1, 2), Stranger}),
+		"sender is live again": listed(
 			step{time.Minute, nil, note(1, 1), Stranger}, step{0, beat(1, 2), nil, Updated}, step{0, nil, note(1, 1), Updated},
 		),
-		"of one that leaves": listed(step{second, in(3, beat(1, 2)), nil, Updated}, step{0, nil, note(1, 1), Updated}),
-		"the same twice":     listed(step{0, nil, note(1, 1), Updated}, step{0, nil, note(1, 1), Replay}),
-		"in another order": listed(
+		"leaving sender": listed(step{second, withState(3, beat(1, 2)), nil, Updated}, step{0, nil, note(1, 1), Updated}),
+		"duplicate":      listed(step{0, nil, note(1, 1), Updated}, step{0, nil, note(1, 1), Replay}),
+		"out of order": listed(
 			step{0, nil, note(1, 3), Updated}, step{0, nil, note(1, 1), Updated}, step{0, nil, note(1, 2), Updated},
 			step{0, nil, note(1, 2), Replay}, step{0, nil, note(1, 1), Replay},
 		),
-		"far behind the newest": listed(
+		"outside the replay window": listed(
 			step{0, nil, note(1, 100), Updated}, step{0, nil, note(1, 36), Replay}, step{0, nil, note(1, 37), Updated},
 		),
-		"after a new start": listed(
+		"after a restart": listed(
 			step{0, nil, note(1, 9), Updated}, step{second, beat(2, 1), nil, Updated}, step{0, nil, note(2, 1), Updated},
 			step{0, nil, note(1, 10), Replay}, step{0, nil, note(2, 1), Replay},
 		),
-		"of a start that is over": listed(
+		"from an earlier boot": listed(
 			step{0, nil, note(1, 1), Updated}, step{second, beat(2, 1), nil, Updated}, step{0, nil, note(1, 2), Replay},
 		),
-		"of both, where somebody without a key has made up a start": {
+		"real and forged boot": {
 			{0, sealed(beat(5, 1)), nil, Added},
 			{5 * second, beat(900, 1), nil, Updated},
 			{0, nil, note(900, 1), Updated},
-			{0, nil, proved(note(5, 200)), Updated},
+			{0, nil, sealedNote(note(5, 200)), Updated},
 			{0, nil, note(900, 2), Updated},
 		},
-		"of a start whose beats have not come yet": listed(step{0, nil, note(2, 1), Stranger}),
-		"our own":                 {{0, nil, &wire.Note{ID: selfID, Boot: selfBoot, Sequence: 1}, Own}},
-		"of an agent with our id": {{0, nil, &wire.Note{ID: selfID, Boot: selfBoot + 1, Sequence: 1}, Clone}},
+		"from a boot without beats yet": listed(step{0, nil, note(2, 1), Stranger}),
+		"own note":                      {{0, nil, &wire.Note{ID: selfID, Boot: selfBoot, Sequence: 1}, Own}},
+		"from a clone":                  {{0, nil, &wire.Note{ID: selfID, Boot: selfBoot + 1, Sequence: 1}, Clone}},
 
-		"without a key, of a node that seals":           sealing(step{0, nil, note(1, 1), Unsealed}, step{0, nil, proved(note(1, 1)), Updated}),
-		"without a key, of one that sealed a while ago": sealing(step{5 * second, nil, note(1, 1), Unsealed}),
-		"of one that has stopped to seal": sealing(
-			step{0, nil, proved(note(1, 7)), Updated}, step{5 * second, beat(1, 2), nil, Updated}, step{0, nil, note(1, 7), Replay},
+		"unencrypted note from an encrypting node":             sealing(step{0, nil, note(1, 1), Unsealed}, step{0, nil, sealedNote(note(1, 1)), Updated}),
+		"unencrypted note from a node that encrypted recently": sealing(step{5 * second, nil, note(1, 1), Unsealed}),
+		"sender has stopped encrypting": sealing(
+			step{0, nil, sealedNote(note(1, 7)), Updated}, step{5 * second, beat(1, 2), nil, Updated}, step{0, nil, note(1, 7), Replay},
 			step{0, nil, note(1, 8), Updated},
 		),
-		"with a key, of one whose beats are not sealed": listed(step{0, nil, proved(note(1, 1)), Stranger}),
-		"of one whose name was taken by somebody without a key": {
+		"encrypted note from a node with unencrypted beats": listed(step{0, nil, sealedNote(note(1, 1)), Stranger}),
+		"sender is impersonated without a key": {
 			{0, sealed(beat(5, 1)), nil, Added},
-			{second, nil, proved(note(5, 1)), Updated},
+			{second, nil, sealedNote(note(5, 1)), Updated},
 			{5 * second, beat(900, 900), nil, Updated},
 			{0, nil, note(900, 1<<40), Updated},
-			{0, nil, proved(note(5, 1)), Replay},
-			{0, nil, proved(note(5, 2)), Updated},
+			{0, nil, sealedNote(note(5, 1)), Replay},
+			{0, nil, sealedNote(note(5, 2)), Updated},
 			{0, sealed(beat(5, 2)), nil, Updated},
-			{0, nil, proved(note(5, 3)), Updated},
+			{0, nil, sealedNote(note(5, 3)), Updated},
 			{0, nil, note(900, 1<<40+1), Unsealed},
 		},
 	} {
@@ -109,20 +109,20 @@ func TestObserveNoteChecksSender(t *testing.T) {
 func TestNoteReplayStateSurvivesRemoval(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(sealed(beat(5, 5)), from, start)
-	if got := table.ObserveNote(proved(note(5, 9)), start); got != Updated {
-		t.Fatalf("the note: %v", got)
+	if got := table.ObserveNote(sealedNote(note(5, 9)), start); got != Updated {
+		t.Fatalf("first note: got %v, want Updated", got)
 	}
 	later := start.Add(Shown)
 	if gone := table.Expire(later); len(gone) != 1 {
-		t.Fatalf("%d are gone, want 1", len(gone))
+		t.Fatalf("%d nodes expired, want 1", len(gone))
 	}
-	if got := table.ObserveNote(proved(note(5, 10)), later); got != Stranger {
-		t.Errorf("of a node that is gone: %v", got)
+	if got := table.ObserveNote(sealedNote(note(5, 10)), later); got != Stranger {
+		t.Errorf("note from an expired node: got %v, want Stranger", got)
 	}
 	table.Observe(sealed(beat(5, 6)), from, later)
 	for sequence, want := range map[uint64]Result{9: Replay, 10: Updated} {
-		if got := table.ObserveNote(proved(note(5, sequence)), later); got != want {
-			t.Errorf("note %d after it came back: %v, want %v", sequence, got, want)
+		if got := table.ObserveNote(sealedNote(note(5, sequence)), later); got != want {
+			t.Errorf("note %d after the node returned: got %v, want %v", sequence, got, want)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func TestNoteDoesNotRefreshNode(t *testing.T) {
 		table.ObserveNote(note(1, i+1), start.Add(time.Second))
 	}
 	if n := table.AppendNodes(nil)[0]; n != before || !n.Heard.Equal(start) {
-		t.Errorf("it was heard at %v, want %v", n.Heard, start)
+		t.Errorf("got Heard %v, want %v", n.Heard, start)
 	}
 }
 
@@ -161,29 +161,30 @@ func TestNotesAreRateLimitedPerNode(t *testing.T) {
 		return taken, dropped
 	}
 	if taken, dropped := flood(start, 700); taken != maxNotesPerSecond || dropped != 700-maxNotesPerSecond {
-		t.Errorf("%d taken, %d dropped", taken, dropped)
+		t.Errorf("got %d accepted, %d dropped; want maxNotesPerSecond accepted", taken, dropped)
 	}
-	replayed := note(1, sequence-maxNotesPerSecond) // one of those that were taken
+	replayed := note(1, sequence-maxNotesPerSecond) // a recent sequence number
 	for range 1000 {
 		table.ObserveNote(replayed, start.Add(999*time.Millisecond))
 	}
 	if taken, _ := flood(start.Add(999*time.Millisecond), 10); taken != 0 {
-		t.Errorf("%d taken in the same second", taken)
+		t.Errorf("accepted %d more in the same second, want 0", taken)
 	}
 	fromOther := note(1, 1)
 	fromOther.ID = id(3)
 	if got := table.ObserveNote(fromOther, start); got != Updated {
-		t.Errorf("of another node: %v", got)
+		t.Errorf("note from another node: got %v, want Updated", got)
 	}
 	if taken, dropped := flood(start.Add(time.Second), 10); taken != 10 || dropped != 0 {
-		t.Errorf("%d taken, %d dropped in the next second", taken, dropped)
+		t.Errorf("next second: got %d accepted, %d dropped; want 10, 0", taken, dropped)
 	}
 	if taken, _ := flood(start.Add(-time.Hour), 10); taken != 10 {
-		t.Errorf("%d taken after the clock was set back", taken)
+		t.Errorf("after the clock went backwards: got %d accepted, want 10", taken)
 	}
 }
 
-// Whatever comes in whatever order: no note is taken twice, and none is refused that is not far behind.
+// In any order of arrival, no note is accepted twice, and every new note within the replay window
+// is accepted.
 func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var h replayWindow
@@ -209,7 +210,8 @@ func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	})
 }
 
-// sealedNotes returns what a node sends: so many notes, which say so many bytes.
+// sealedNotes returns the given number of encoded notes from one node, each with a payload of size
+// bytes.
 func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]byte) {
 	for i := range notes {
 		n := wire.Note{ID: id(1000), Boot: 1, Sequence: uint64(i + 1), Payload: bytes.Repeat([]byte("n"), size)}
@@ -222,10 +224,10 @@ func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]by
 	return list
 }
 
-// hearingNotes returns a receiver to which that node is known, and does not fall silent.
-func hearingNotes(t testing.TB, told func([]byte) error) (r *receiver, keys *wire.Keyring) {
+// newNoteReceiver returns a receiver that treats the sender of sealedNotes as a live node.
+func newNoteReceiver(t testing.TB, told func([]byte) error) (r *receiver, keys *wire.Keyring) {
 	keys, beats := sealedBeats(t, 1, 1)
-	g := receiving(t, keys)
+	g := newReceivingGossiper(t, keys)
 	g.cfg.Told = func(_ node.ID, payload []byte, _ time.Time) error { return told(payload) }
 	r = &receiver{g: g, parser: wire.NewParser(g.cluster)}
 	r.handleDatagram(beats[0], from)
@@ -235,7 +237,7 @@ func hearingNotes(t testing.TB, told func([]byte) error) (r *receiver, keys *wir
 
 func TestReceivingANoteAllocatesNothing(t *testing.T) {
 	heard := 0
-	r, keys := hearingNotes(t, func(b []byte) error { heard += len(b); return nil })
+	r, keys := newNoteReceiver(t, func(b []byte) error { heard += len(b); return nil })
 	notes, next := sealedNotes(t, keys, 200, MaxNote), 0
 	take := func() { r.handleDatagram(notes[next], from); next++ }
 	take()
@@ -243,15 +245,15 @@ func TestReceivingANoteAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations for a note, want none", n)
 	}
 	if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} || heard != next*MaxNote {
-		t.Errorf("%v were dropped, %d bytes heard of %d notes", dropped, heard, next)
+		t.Errorf("got drops %v and %d payload bytes from %d notes, want no drops", dropped, heard, next)
 	}
 	if n := testing.AllocsPerRun(100, func() { r.handleDatagram(notes[0], from) }); n != 0 {
-		t.Errorf("%v allocations for one that came twice, want none", n)
+		t.Errorf("got %v allocations for a duplicate, want none", n)
 	}
 }
 
 func TestInvalidNoteIsCounted(t *testing.T) {
-	r, keys := hearingNotes(t, func([]byte) error { return errors.New("not a word of it") })
+	r, keys := newNoteReceiver(t, func([]byte) error { return errors.New("not a word of it") })
 	for _, b := range sealedNotes(t, keys, 3, 10) {
 		r.handleDatagram(b, from)
 	}
@@ -260,14 +262,14 @@ func TestInvalidNoteIsCounted(t *testing.T) {
 	}
 }
 
-// A sealed note, from the datagram to who is told.
+// BenchmarkReceiveEncryptedNote measures an encrypted note from the datagram to the Told callback.
 func BenchmarkReceiveEncryptedNote(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		size int
 	}{{"100 bytes", 100}, {"1024 bytes", MaxNote}} {
 		b.Run(bc.name, func(b *testing.B) {
-			r, keys := hearingNotes(b, func([]byte) error { return nil })
+			r, keys := newNoteReceiver(b, func([]byte) error { return nil })
 			notes := sealedNotes(b, keys, 1000, bc.size)
 			told := &noteState{}
 			r.g.table.nodes[id(1000)].notes = told
@@ -281,15 +283,15 @@ func BenchmarkReceiveEncryptedNote(b *testing.B) {
 				r.handleDatagram(notes[n%len(notes)], from)
 			}
 			if dropped := r.g.Counters().Dropped; dropped != [Reasons]uint64{} {
-				b.Errorf("%v were dropped", dropped)
+				b.Errorf("got drops %v, want none", dropped)
 			}
 		})
 	}
 }
 
-// BenchmarkDropNote is what a note costs that is not taken.
+// BenchmarkDropNote measures the cost of a rejected note.
 func BenchmarkDropNote(b *testing.B) {
-	r, keys := hearingNotes(b, func([]byte) error { return nil })
+	r, keys := newNoteReceiver(b, func([]byte) error { return nil })
 	other, err := wire.NewKeyring("web", []wire.Key{wire.NewKey(1)}, wire.Enforce)
 	if err != nil {
 		b.Fatal(err)
@@ -301,10 +303,10 @@ func BenchmarkDropNote(b *testing.B) {
 		b    []byte
 		from netip.Addr
 	}{
-		{"from elsewhere", twice, netip.MustParseAddr("192.0.2.1")},
+		{"outside accept", twice, netip.MustParseAddr("192.0.2.1")},
 		{"unsealed", sealedNotes(b, nil, 1, 100)[0], from},
 		{"forged", sealedNotes(b, other, 1, 100)[0], from},
-		{"that came twice", twice, from},
+		{"duplicate", twice, from},
 	} {
 		b.Run(bc.name, func(b *testing.B) {
 			b.ReportAllocs()

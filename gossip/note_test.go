@@ -19,48 +19,48 @@ import (
 	"backhand/gossip/wire"
 )
 
-// ear collects what an agent is told.
-type ear struct {
+// An inbox collects the notes that an agent receives.
+type inbox struct {
 	mu    sync.Mutex
-	heard []string // "payload by the last byte of the id"
-	err   error    // what is said to it
+	heard []string // "PAYLOAD by N", where N is the last byte of the sender's ID
+	err   error    // returned by told
 }
 
-func (e *ear) told(from node.ID, payload []byte, _ time.Time) error {
+func (e *inbox) told(from node.ID, payload []byte, _ time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.heard = append(e.heard, fmt.Sprintf("%s by %d", payload, from[15]))
 	return e.err
 }
 
-// notes returns what was heard up to now, in order.
-func (e *ear) notes() []string {
+// notes returns the notes received so far, in order.
+func (e *inbox) notes() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.heard)
 }
 
-// mustHear waits until nothing more happens, and compares.
-func (e *ear) mustHear(t *testing.T, when string, want ...string) {
+// mustReceive waits until the bubble is idle and checks the received notes.
+func (e *inbox) mustReceive(t *testing.T, when string, want ...string) {
 	t.Helper()
 	synctest.Wait()
 	if got := e.notes(); !slices.Equal(got, want) {
-		t.Errorf("%s: heard %q, want %q", when, got, want)
+		t.Errorf("%s: received %q, want %q", when, got, want)
 	}
 }
 
-// listener is an agent, and what it is told.
+// listener is an agent with an inbox.
 type listener struct {
 	*agent
-	ear ear
+	inbox inbox
 }
 
-// listens starts agent n with an ear and those keys.
-func listens(t *testing.T, n byte, keys *wire.Keyring, transports ...gossip.Transport) *listener {
+// startListener starts agent n with an inbox and the given keys.
+func startListener(t *testing.T, n byte, keys *wire.Keyring, transports ...gossip.Transport) *listener {
 	t.Helper()
 	l := &listener{agent: &agent{}}
 	cfg := l.config(n, transports...)
-	cfg.Keys, cfg.Told = keys, l.ear.told
+	cfg.Keys, cfg.Told = keys, l.inbox.told
 	l.run(t, cfg)
 	return l
 }
@@ -91,22 +91,22 @@ func TestNoteReachesAllPeers(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
 				var all []*listener
 				for n := range byte(3) {
-					all = append(all, listens(t, n+1, keys, network.Transport(address(n+1))))
+					all = append(all, startListener(t, n+1, keys, network.Transport(address(n+1))))
 				}
 				time.Sleep(2 * time.Second)
 				before := all[0].Counters().Sent
 				all[0].tell(t, "app01 is down")
 				all[0].tell(t, "app02 is off")
 				if sent := all[0].Counters().Sent - before; sent != 2 {
-					t.Errorf("%d datagrams left, want 2", sent)
+					t.Errorf("sent %d datagrams, want 2", sent)
 				}
-				all[0].ear.mustHear(t, "who tells it")
+				all[0].inbox.mustReceive(t, "sender")
 				all[1].tell(t, strings.Repeat("x", gossip.MaxNote))
-				all[2].ear.mustHear(t, "the third", "app01 is down by 1", "app02 is off by 1", strings.Repeat("x", gossip.MaxNote)+" by 2")
-				all[1].ear.mustHear(t, "the second", "app01 is down by 1", "app02 is off by 1")
+				all[2].inbox.mustReceive(t, "third agent", "app01 is down by 1", "app02 is off by 1", strings.Repeat("x", gossip.MaxNote)+" by 2")
+				all[1].inbox.mustReceive(t, "second agent", "app01 is down by 1", "app02 is off by 1")
 				for _, l := range all {
 					if c := l.Counters(); c.Dropped != [gossip.Reasons]uint64{} || c.SendErrors != 0 || len(l.log.with("")) != 0 {
-						t.Errorf("%+v, logged %q", c, l.log.with(""))
+						t.Errorf("got counters %+v and log %q, want no drops, errors or log lines", c, l.log.with(""))
 					}
 				}
 			})
@@ -114,7 +114,7 @@ func TestNoteReachesAllPeers(t *testing.T) {
 	}
 }
 
-// copier is a transport that sends a copy to each of so many.
+// copier is a transport that reports a fanout of copies.
 type copier struct {
 	gossip.Transport
 	copies int
@@ -125,12 +125,12 @@ func (c copier) Fanout() int { return c.copies }
 func TestAudienceCountsDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		a := listens(t, 1, nil, red.Transport(address(1)), copier{blue.Transport(address(1)), 7})
+		a := startListener(t, 1, nil, red.Transport(address(1)), copier{blue.Transport(address(1)), 7})
 		if nodes, datagrams := a.Audience(); nodes != 1 || datagrams != 8 {
 			t.Errorf("alone: %d nodes, %d datagrams, want 1 and 8: one for the group, 7 copies", nodes, datagrams)
 		}
-		listens(t, 2, nil, red.Transport(address(2)))
-		listens(t, 3, nil, blue.Transport(address(3)))
+		startListener(t, 2, nil, red.Transport(address(2)))
+		startListener(t, 3, nil, blue.Transport(address(3)))
 		time.Sleep(2 * time.Second)
 		if nodes, datagrams := a.Audience(); nodes != 3 || datagrams != 8 {
 			t.Errorf("with two others: %d nodes, %d datagrams, want 3 and 8", nodes, datagrams)
@@ -138,12 +138,13 @@ func TestAudienceCountsDatagrams(t *testing.T) {
 	})
 }
 
-// Of each note several copies come by several ways, late and in any order, and one way loses much.
+// Notes arrive over two networks with duplicates, delays and reordering, and one network loses half
+// of them.
 func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
-		a := listens(t, 1, nil, red.Transport(address(1)), blue.Transport(address(1)))
-		b := listens(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
+		a := startListener(t, 1, nil, red.Transport(address(1)), blue.Transport(address(1)))
+		b := startListener(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		red.Set(gossiptest.Conditions{Loss: 0.5, Duplicate: 0.2, Delay: 100 * time.Millisecond, Jitter: 100 * time.Millisecond})
 		blue.Set(gossiptest.Conditions{Duplicate: 0.5, Jitter: 300 * time.Millisecond})
@@ -156,14 +157,14 @@ func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		got := map[string]int{}
-		for _, text := range b.ear.notes() {
+		for _, text := range b.inbox.notes() {
 			got[text]++
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("-told +heard\n%s", diff)
+			t.Errorf("notes mismatch (-sent +received):\n%s", diff)
 		}
 		if c := b.Counters(); c.Dropped[gossip.DropReplay] < 100 {
-			t.Errorf("%d came twice", c.Dropped[gossip.DropReplay])
+			t.Errorf("got %d replays, want at least 100", c.Dropped[gossip.DropReplay])
 		}
 	})
 }
@@ -171,10 +172,10 @@ func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 func TestTellRejects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a := listens(t, 1, nil, network.Transport(address(1)))
+		a := startListener(t, 1, nil, network.Transport(address(1)))
 		for _, size := range []int{0, gossip.MaxNote + 1} {
 			if err := a.Tell(make([]byte, size)); err == nil || !strings.Contains(err.Error(), fmt.Sprint(size)) {
-				t.Errorf("%d bytes: %v", size, err)
+				t.Errorf("%d bytes: got %v, want an error with the size", size, err)
 			}
 		}
 		a.SetKeys(func() *wire.Keyring {
@@ -185,7 +186,7 @@ func TestTellRejects(t *testing.T) {
 			return k
 		}())
 		if err := a.Tell([]byte("x")); err == nil || !strings.Contains(err.Error(), "different cluster") {
-			t.Errorf("with the keys of another cluster: %v", err)
+			t.Errorf("with another cluster's keys: got %v, want a cluster mismatch error", err)
 		}
 	})
 }
@@ -193,7 +194,7 @@ func TestTellRejects(t *testing.T) {
 func TestTellDoesNotRetainPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(time.Second)
 		network.Set(gossiptest.Conditions{Delay: 100 * time.Millisecond})
 		payload := []byte("app01 is down")
@@ -202,30 +203,31 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 		}
 		clear(payload)
 		time.Sleep(200 * time.Millisecond)
-		b.ear.mustHear(t, "after all", "app01 is down by 1")
+		b.inbox.mustReceive(t, "after the delay", "app01 is down by 1")
 	})
 }
 
-// Beats say that a network is down; who tells something wants to know that nobody heard it.
+// Tell returns an error only if all transports fail. It does not log, because the beats already
+// report the outage.
 func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
 		links := []*broken{{Transport: red.Transport(address(1))}, {Transport: blue.Transport(address(1))}}
-		a, b := listens(t, 1, nil, links[0], links[1]), listens(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
+		a, b := startListener(t, 1, nil, links[0], links[1]), startListener(t, 2, nil, red.Transport(address(2)), blue.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		before := a.Counters()
 		links[0].send.Store(true)
 		a.tell(t, "by one of two")
-		b.ear.mustHear(t, "one is down", "by one of two by 1")
+		b.inbox.mustReceive(t, "one transport down", "by one of two by 1")
 		links[1].send.Store(true)
 		if err := a.Tell([]byte("by none")); !errors.Is(err, errDown) {
-			t.Errorf("both are down: %v", err)
+			t.Errorf("both transports down: got %v, want errDown", err)
 		}
 		if c := a.Counters(); c.SendErrors != before.SendErrors+3 || c.Sent != before.Sent+1 {
-			t.Errorf("%+v, before %+v", c, before)
+			t.Errorf("got counters %+v, want 3 more send errors and 1 more sent than %+v", c, before)
 		}
 		if lines := a.log.with(""); len(lines) != 0 {
-			t.Errorf("logged %q", lines)
+			t.Errorf("logged %q, want nothing", lines)
 		}
 	})
 }
@@ -237,20 +239,20 @@ func TestTellWithoutListeners(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		alone := listens(t, 2, nil)
+		alone := startListener(t, 2, nil)
 		synctest.Wait()
 		for when, g := range map[string]*gossip.Gossiper{"before Run": early, "without transports": alone.Gossiper} {
 			if err := g.Tell([]byte("x")); err != nil || g.Counters() != (gossip.Counters{}) {
-				t.Errorf("%s: %v, %+v", when, err, g.Counters())
+				t.Errorf("%s: got error %v, counters %+v; want nil and zeros", when, err, g.Counters())
 			}
 		}
 		early.SetTransports(nil)
-		a := listens(t, 3, nil, network.Transport(address(3)))
+		a := startListener(t, 3, nil, network.Transport(address(3)))
 		time.Sleep(time.Second)
 		a.stop()
 		before := a.Counters()
 		if err := a.Tell([]byte("x")); err != nil || a.Counters() != before {
-			t.Errorf("after Run: %v, %+v", err, a.Counters())
+			t.Errorf("after Run: got error %v, counters %+v; want nil and no change", err, a.Counters())
 		}
 	})
 }
@@ -258,32 +260,32 @@ func TestTellWithoutListeners(t *testing.T) {
 func TestNotesWithoutCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), join(t, network, 2)
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), join(t, network, 2)
 		time.Sleep(time.Second)
 		a.tell(t, "x")
 		synctest.Wait()
 		if c := b.Counters(); c.Dropped != [gossip.Reasons]uint64{} || len(b.log.with("")) != 0 {
-			t.Errorf("%+v, logged %q", c, b.log.with(""))
+			t.Errorf("got counters %+v and log %q, want no drops or log lines", c, b.log.with(""))
 		}
 	})
 }
 
-// What Told says is no good is counted, and said at most once a minute, with nothing in it that could end a line.
+// Errors from Told are counted, and logged at most once a minute with line breaks escaped.
 func TestInvalidNotePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
-		b.ear.err = errors.New("no word of it\nlevel=ERROR")
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
+		b.inbox.err = errors.New("no word of it\nlevel=ERROR")
 		time.Sleep(time.Second)
 		for range 10 {
 			a.tell(t, "x")
 		}
 		synctest.Wait()
-		if c := b.Counters(); c.Dropped[gossip.DropMalformed] != 10 || len(b.ear.notes()) != 10 {
-			t.Errorf("%+v", c)
+		if c := b.Counters(); c.Dropped[gossip.DropMalformed] != 10 || len(b.inbox.notes()) != 10 {
+			t.Errorf("got counters %+v, want 10 notes delivered and counted as malformed", c)
 		}
 		if lines := b.log.with(""); len(lines) != 1 || !strings.Contains(lines[0], `note from node 00000000: no word of it\nlevel`) {
-			t.Errorf("logged %q", lines)
+			t.Errorf("logged %q, want one line with the escaped error", lines)
 		}
 	})
 }
@@ -291,7 +293,7 @@ func TestInvalidNotePayload(t *testing.T) {
 func TestNotesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(time.Second)
 		for i := range 70 {
 			a.tell(t, fmt.Sprint(i))
@@ -306,17 +308,17 @@ func TestNotesAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if notes := b.ear.notes(); len(notes) != 71 || notes[70] != "I am back by 1" {
-			t.Errorf("heard %d, the last %q", len(notes), notes[len(notes)-1])
+		if notes := b.inbox.notes(); len(notes) != 71 || notes[70] != "I am back by 1" {
+			t.Errorf("received %d notes, the last %q; want 71, the last from the restarted agent", len(notes), notes[len(notes)-1])
 		}
 	})
 }
 
-// Many goroutines tell while keys are read anew and beats leave.
+// Several goroutines call Tell while keys are reloaded and beats are sent.
 func TestTellConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		var wg sync.WaitGroup
 		want := map[string]bool{}
@@ -343,16 +345,16 @@ func TestTellConcurrently(t *testing.T) {
 		wg.Wait()
 		synctest.Wait()
 		got := map[string]bool{}
-		for _, text := range b.ear.notes() {
+		for _, text := range b.inbox.notes() {
 			got[text] = true
 		}
-		if !maps.Equal(want, got) || len(b.ear.notes()) != len(want) {
-			t.Errorf("heard %d different ones in %d, want %d", len(got), len(b.ear.notes()), len(want))
+		if !maps.Equal(want, got) || len(b.inbox.notes()) != len(want) {
+			t.Errorf("received %d distinct notes of %d, want %d of each", len(got), len(b.inbox.notes()), len(want))
 		}
 	})
 }
 
-// What programs have pushed arrives with the farm, changes, and goes.
+// Pushed statistics are delivered with their farm, and can change and disappear.
 func TestPushedStatisticsArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -378,7 +380,7 @@ func TestPushedStatisticsArrive(t *testing.T) {
 			time.Sleep(1200 * time.Millisecond)
 			services := a.Nodes(time.Now())[0].Services
 			if services[0].Pushed != nil || !slices.Equal(services[1].Pushed, want) {
-				t.Errorf("%+v, want %+v of the second farm", services, want)
+				t.Errorf("got services %+v, want %+v only in the second farm", services, want)
 			}
 		}
 	})

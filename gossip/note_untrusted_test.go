@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// noteOf returns a well-formed note of node 66, whose beats are those of stranger.
+// noteOf returns a well-formed note from the node that sealedBeatOf announces.
 func noteOf(t *testing.T, keys *wire.Keyring, change func(*wire.Note)) []byte {
 	t.Helper()
 	n := wire.Note{ID: node.ID{0: 0xee}, Boot: 1, Sequence: 1, Payload: []byte("app01 is down")}
@@ -47,34 +47,34 @@ func TestRejectedNotes(t *testing.T) {
 	good := func(b []byte) []byte { return b }
 	inside, outside := address(66), netip.MustParseAddrPort("192.0.2.1:9")
 	for name, tc := range map[string]struct {
-		keys   *wire.Keyring // of the agent
-		beat   *wire.Keyring // of the stranger's beats
-		note   *wire.Keyring // of its notes
+		keys   *wire.Keyring // the receiving agent's keys
+		beat   *wire.Keyring // keys for the sender's beats
+		note   *wire.Keyring // keys for the sender's notes
 		change func([]byte) []byte
 		from   netip.AddrPort
 		reason gossip.Reason
 		log    string
 	}{
-		"from elsewhere":     {nil, nil, nil, good, outside, gossip.DropCIDR, "gossip.accept"},
-		"of another cluster": {nil, nil, nil, func(b []byte) []byte { b[8]++; return b }, inside, gossip.DropCluster, "ours="},
-		"of another version": {nil, nil, nil, func(b []byte) []byte { b[4] = 9; return b }, inside, gossip.DropVersion, "version=9"},
-		"cut short":          {nil, nil, nil, func(b []byte) []byte { return b[:40] }, inside, gossip.DropMalformed, "truncated"},
-		"too long":           {nil, nil, nil, func(b []byte) []byte { return append(b, make([]byte, 1200)...) }, inside, gossip.DropSize, "bytes="},
-		"of a node that does not exist": {
+		"source outside accept": {nil, nil, nil, good, outside, gossip.DropCIDR, "gossip.accept"},
+		"another cluster":       {nil, nil, nil, func(b []byte) []byte { b[8]++; return b }, inside, gossip.DropCluster, "ours="},
+		"another version":       {nil, nil, nil, func(b []byte) []byte { b[4] = 9; return b }, inside, gossip.DropVersion, "version=9"},
+		"truncated":             {nil, nil, nil, func(b []byte) []byte { return b[:40] }, inside, gossip.DropMalformed, "truncated"},
+		"too long":              {nil, nil, nil, func(b []byte) []byte { return append(b, make([]byte, 1200)...) }, inside, gossip.DropSize, "bytes="},
+		"unknown node": {
 			nil, nil, nil, func(b []byte) []byte { b[17]++; return b }, inside, gossip.DropStranger, "id=ef",
 		},
-		"of another start": {
+		"another boot": {
 			nil, nil, nil, func(b []byte) []byte { b[40]++; return b }, inside, gossip.DropStranger, "beats are not received",
 		},
-		"not sealed, in mode enforce":        {enforce, enforce, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
-		"not sealed, of a node that seals":   {permissive, permissive, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
-		"sealed, of a node that does not":    {permissive, nil, permissive, good, inside, gossip.DropStranger, "beats are not received"},
-		"sealed with a key that is not held": {enforce, enforce, other, good, inside, gossip.DropSeal, "key=2"},
-		"sealed with another secret":         {enforce, enforce, forged, good, inside, gossip.DropForged, "key=1"},
-		"changed on the way": {
+		"unencrypted in enforce mode":                  {enforce, enforce, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
+		"unencrypted from an encrypting node":          {permissive, permissive, nil, good, inside, gossip.DropUnsealed, "unencrypted"},
+		"encrypted from a node with unencrypted beats": {permissive, nil, permissive, good, inside, gossip.DropStranger, "beats are not received"},
+		"unknown key":  {enforce, enforce, other, good, inside, gossip.DropSeal, "key=2"},
+		"wrong secret": {enforce, enforce, forged, good, inside, gossip.DropForged, "key=1"},
+		"modified in transit": {
 			enforce, enforce, enforce, func(b []byte) []byte { b[len(b)-20]++; return b }, inside, gossip.DropForged, "key=1",
 		},
-		"a beat that was made a note": {
+		"beat with the note flag set": {
 			enforce, enforce, enforce, func([]byte) []byte { b := sealedBeatOf(t, enforce); b[5] |= 2; return b }, inside,
 			gossip.DropForged, "key=1",
 		},
@@ -82,7 +82,7 @@ func TestRejectedNotes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := gossiptest.NewNetwork(1)
-				a := listens(t, 1, tc.keys, network.Transport(address(1)))
+				a := startListener(t, 1, tc.keys, network.Transport(address(1)))
 				time.Sleep(time.Second)
 				network.Inject(inside, sealedBeatOf(t, tc.beat))
 				a.mustSee(t, "after its beat", "stranger up")
@@ -90,7 +90,7 @@ func TestRejectedNotes(t *testing.T) {
 				for range 100 {
 					network.Inject(tc.from, b)
 				}
-				a.ear.mustHear(t, "after all of them")
+				a.inbox.mustReceive(t, "after the notes")
 				var want [gossip.Reasons]uint64
 				want[tc.reason] = 100
 				if got := a.Counters().Dropped; got != want {
@@ -109,20 +109,20 @@ func TestNoteReplayIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		keys := webRing(t, wire.Enforce, wire.NewKey(1))
 		network := gossiptest.NewNetwork(1)
-		a := listens(t, 1, keys, network.Transport(address(1)))
+		a := startListener(t, 1, keys, network.Transport(address(1)))
 		synctest.Wait()
 		network.Inject(address(66), sealedBeatOf(t, keys))
 		b := noteOf(t, keys, nil)
 		for range 3 {
 			network.Inject(address(66), b)
 		}
-		a.ear.mustHear(t, "three times", "app01 is down by 0")
+		a.inbox.mustReceive(t, "after three copies", "app01 is down by 0")
 		time.Sleep(time.Minute)
 		network.Inject(address(66), b)
 		network.Inject(address(66), noteOf(t, keys, func(n *wire.Note) { n.Sequence = 2 }))
-		a.ear.mustHear(t, "of a node that is silent", "app01 is down by 0")
+		a.inbox.mustReceive(t, "after the node fell silent", "app01 is down by 0")
 		if c := a.Counters(); c.Dropped[gossip.DropReplay] != 2 || c.Dropped[gossip.DropStranger] != 2 {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want 2 replay and 2 stranger drops", c)
 		}
 	})
 }
@@ -130,48 +130,48 @@ func TestNoteReplayIsRejected(t *testing.T) {
 func TestNoteFloodIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
-		a, b := listens(t, 1, nil, network.Transport(address(1))), listens(t, 2, nil, network.Transport(address(2)))
+		a, b := startListener(t, 1, nil, network.Transport(address(1))), startListener(t, 2, nil, network.Transport(address(2)))
 		time.Sleep(2 * time.Second)
 		for range 900 {
 			a.tell(t, "again")
 		}
 		b.tell(t, "I am still heard")
 		synctest.Wait()
-		if n := len(b.ear.notes()); n != 500 {
-			t.Errorf("%d notes of a second were taken, want 500", n)
+		if n := len(b.inbox.notes()); n != 500 {
+			t.Errorf("accepted %d notes in one second, want 500", n)
 		}
-		a.ear.mustHear(t, "who floods", "I am still heard by 2")
+		a.inbox.mustReceive(t, "flooding agent", "I am still heard by 2")
 		if c := b.Counters(); c.Dropped[gossip.DropFlood] != 400 {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want 400 flood drops", c)
 		}
 		if lines := b.log.with("exceeds the rate limit"); len(lines) != 1 || !strings.Contains(lines[0], a.id.String()) {
-			t.Errorf("logged %q", lines)
+			t.Errorf("logged %q, want one line with the sender's ID", lines)
 		}
 		time.Sleep(time.Second)
 		a.tell(t, "and now?")
 		synctest.Wait()
-		if notes := b.ear.notes(); notes[len(notes)-1] != "and now? by 1" {
-			t.Errorf("a second later it still hears nothing but %q", notes[len(notes)-1])
+		if notes := b.inbox.notes(); notes[len(notes)-1] != "and now? by 1" {
+			t.Errorf("a second later, the last note is still %q", notes[len(notes)-1])
 		}
 	})
 }
 
-// What somebody sends in our own name is no note of ours, and our own are no news.
+// Neither an agent's own notes nor notes that use its ID are delivered to it.
 func TestNotesWithOwnNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		keys := webRing(t, wire.Permissive, wire.NewKey(1))
-		a := listens(t, 1, keys, network.Transport(address(1)))
+		a := startListener(t, 1, keys, network.Transport(address(1)))
 		synctest.Wait()
 		a.tell(t, "it is I")
 		ours := func(boot uint64) func(*wire.Note) { return func(n *wire.Note) { n.ID, n.Boot = a.id, boot } }
 		network.Inject(address(66), noteOf(t, nil, ours(1000)))
 		network.Inject(address(66), noteOf(t, keys, ours(1001)))
-		a.ear.mustHear(t, "all of them")
+		a.inbox.mustReceive(t, "after the notes")
 		var want [gossip.Reasons]uint64
 		want[gossip.DropUnsealed], want[gossip.DropStranger] = 1, 1
 		if c := a.Counters(); c.Dropped != want || c.Clones != 0 {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want 1 unsealed drop, 1 stranger drop and no clones", c)
 		}
 	})
 }

@@ -13,11 +13,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// missed is how many beats in a row byAge 6b bears the loss of.
+// missed is the number of beat intervals that "byAge 6b" tolerates.
 const missed = 6
 
-// falseAlarms runs so many nodes for ten minutes on a network that loses that share of what is sent, and returns how often
-// one was too old for another that lives on.
+// falseAlarms runs the given number of nodes for ten minutes on a network with packet loss. It
+// returns how often a live node looked too old to another, and the number of pairs.
 func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pairs int) {
 	const run = 10 * time.Minute
 	synctest.Test(t, func(t *testing.T) {
@@ -28,7 +28,7 @@ func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pa
 			cfg := a.config(byte(i+1), network.Transport(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, byte(i + 1)}), 4445)))
 			all[i] = a.run(t, cfg)
 		}
-		time.Sleep(3 * time.Second) // in the bubble; all have heard of all
+		time.Sleep(3 * time.Second) // until all nodes know each other
 		network.Set(gossiptest.Conditions{Loss: loss})
 		old := map[[2]node.ID]bool{}
 		ctx, cancel := context.WithTimeout(t.Context(), run)
@@ -59,14 +59,14 @@ func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pa
 func TestFalseAlarms(t *testing.T) {
 	lab.Long(t)
 	if alarms, _ := falseAlarms(t, 4, 0.1, 1); alarms != 0 {
-		t.Errorf("four nodes that lose a tenth: %d false alarms in 10 minutes, want none", alarms)
+		t.Errorf("4 nodes at 10%% loss: got %d false alarms in 10 minutes, want none", alarms)
 	}
-	// Of many the number is that of six losses in a row: each beat that came may be followed by them.
+	// An alarm is a received beat followed by six lost ones, which gives the expected number.
 	const loss, beats = 0.3, 600
 	alarms, pairs := falseAlarms(t, 16, loss, 2)
 	want := (1 - loss) * math.Pow(loss, missed) * beats * float64(pairs)
-	t.Logf("16 nodes that lose 30 %%: %d false alarms in 10 minutes, by chance %.0f", alarms, want)
+	t.Logf("16 nodes at 30%% loss: %d false alarms in 10 minutes, %.0f expected", alarms, want)
 	if got := float64(alarms); got < want/2 || got > want*2 {
-		t.Errorf("16 nodes that lose 30 %%: %d false alarms in 10 minutes, want %.0f, or half or twice that", alarms, want)
+		t.Errorf("16 nodes at 30%% loss: got %d false alarms in 10 minutes, want %.0f within a factor of 2", alarms, want)
 	}
 }

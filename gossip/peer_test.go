@@ -27,7 +27,7 @@ func TestParsePeer(t *testing.T) {
 				t.Fatalf("%+v, %v; want %+v", got, err, want)
 			}
 			if again, err := ParsePeer(got.String()); err != nil || again != got {
-				t.Errorf("its own text %q gives %+v, %v", got, again, err)
+				t.Errorf("round trip of %q: got %+v, %v", got, again, err)
 			}
 		})
 	}
@@ -36,10 +36,10 @@ func TestParsePeer(t *testing.T) {
 func TestKindsOfPeers(t *testing.T) {
 	address, name, srv := Peer{"10.58.4.9", 4445}, Peer{"web.example.com", 4445}, Peer{Host: "_backhand._udp.example.com"}
 	if a := address.AddrPort(); a.String() != "10.58.4.9:4445" || name.AddrPort().IsValid() || srv.AddrPort().IsValid() {
-		t.Errorf("addresses are %v, %v and %v", a, name.AddrPort(), srv.AddrPort())
+		t.Errorf("AddrPort() = %v, %v, %v; want only the first valid", a, name.AddrPort(), srv.AddrPort())
 	}
 	if address.IsSRV() || name.IsSRV() || !srv.IsSRV() {
-		t.Errorf("SRV records are %v, %v and %v", address.IsSRV(), name.IsSRV(), srv.IsSRV())
+		t.Errorf("IsSRV() = %v, %v, %v; want false, false, true", address.IsSRV(), name.IsSRV(), srv.IsSRV())
 	}
 }
 
@@ -55,7 +55,7 @@ func TestParsePeerRejects(t *testing.T) {
 		"10.58.4.9:70000":                 `invalid port "70000"`,
 		"10.58.4.9:http":                  `invalid port "http"`,
 		"10.58.4.9:":                      `invalid port ""`,
-		"10.58.4:4445":                    "want address:port, name:port", // a slip, and no name
+		"10.58.4:4445":                    "want address:port, name:port", // a mistyped address, not a name
 		"10.58.4.9.9:4445":                "want address:port, name:port",
 		"fd58::9:4445:x":                  "want address:port, name:port",
 		"web_server!.example:4445":        "want address:port, name:port",
@@ -93,15 +93,15 @@ func FuzzParsePeer(f *testing.F) {
 		p, err := ParsePeer(text)
 		if err != nil {
 			if p != (Peer{}) {
-				t.Errorf("%+v beside the error %v", p, err)
+				t.Errorf("got %+v with error %v, want the zero value", p, err)
 			}
 			return
 		}
 		if again, err := ParsePeer(p.String()); err != nil || again != p {
-			t.Errorf("%q is %+v, whose own text %q gives %+v, %v", text, p, p, again, err)
+			t.Errorf("%q parses as %+v, but its String %q parses as %+v, %v", text, p, p, again, err)
 		}
 		if a := p.AddrPort(); a.IsValid() && (!IsHostAddr(a.Addr()) || a.Port() == 0 || p.IsSRV()) {
-			t.Errorf("%q is %+v, at %v", text, p, a)
+			t.Errorf("%q parses as %+v with the invalid address %v", text, p, a)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// beatOf returns a well-formed beat of a node that is none of the agents.
+// beatOf returns a well-formed beat from a node that is not one of the test's agents.
 func beatOf(t *testing.T, change func(*node.Node), cluster string) []byte {
 	t.Helper()
 	n := node.Node{
@@ -49,14 +49,14 @@ func TestDrops(t *testing.T) {
 		reason gossip.Reason
 		log    string
 	}{
-		"a good beat from elsewhere": {outside, size(300), gossip.DropCIDR, "gossip.accept"},
-		"nonsense from elsewhere":    {outside, size(0), gossip.DropCIDR, "from=192.0.2.1"},
-		"no bytes":                   {inside, size(0), gossip.DropSize, "bytes=0"},
-		"1 byte":                     {inside, size(1), gossip.DropSize, "bytes=1"},
-		"1201 bytes":                 {inside, size(1201), gossip.DropSize, "bytes=1201"},
-		"65507 bytes":                {inside, size(65507), gossip.DropSize, "bytes=2048"},
-		"other magic":                {inside, set(0, 0), gossip.DropMagic, "not a beat"},
-		"version 9":                  {inside, set(4, 9), gossip.DropVersion, `version=9 understood="1 to 1"`},
+		"beat from outside accept":    {outside, size(300), gossip.DropCIDR, "gossip.accept"},
+		"garbage from outside accept": {outside, size(0), gossip.DropCIDR, "from=192.0.2.1"},
+		"no bytes":                    {inside, size(0), gossip.DropSize, "bytes=0"},
+		"1 byte":                      {inside, size(1), gossip.DropSize, "bytes=1"},
+		"1201 bytes":                  {inside, size(1201), gossip.DropSize, "bytes=1201"},
+		"65507 bytes":                 {inside, size(65507), gossip.DropSize, "bytes=2048"},
+		"other magic":                 {inside, set(0, 0), gossip.DropMagic, "not a beat"},
+		"version 9":                   {inside, set(4, 9), gossip.DropVersion, `version=9 understood="1 to 1"`},
 		"another cluster": {
 			inside, func(t *testing.T) []byte { return beatOf(t, nil, "other") }, gossip.DropCluster, `ours="\"web\" `,
 		},
@@ -99,7 +99,7 @@ func TestHostileNameIsStoredVerbatim(t *testing.T) {
 		a := join(t, network, 1)
 		name := strings.Repeat("<script>", 31) + "\x00\n\xff\"'&;"
 		network.Inject(address(66), beatOf(t, func(n *node.Node) { n.Name = name }, "web"))
-		a.mustSee(t, "after it", name+" up")
+		a.mustSee(t, "after the beat", name+" up")
 	})
 }
 
@@ -114,7 +114,7 @@ func TestReplay(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		a.mustSee(t, "gone", "")
 		network.Inject(address(66), old)
-		a.mustSee(t, "played again", "")
+		a.mustSee(t, "after the replay", "")
 		if got := a.Counters().Dropped[gossip.DropReplay]; got != 1 {
 			t.Errorf("%d replays counted, want 1", got)
 		}
@@ -125,35 +125,35 @@ func TestClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := join(t, network, 1)
-		synctest.Wait() // until it has announced its address
+		synctest.Wait() // wait until it has announced its address
 		twin := beatOf(t, func(n *node.Node) { n.ID, n.Boot = a.id, 7 }, "web")
 		for range 10 {
 			network.Inject(address(66), twin)
 			time.Sleep(time.Second)
 		}
-		a.mustSee(t, "a twin is no peer", "")
+		a.mustSee(t, "a clone is not a peer", "")
 		lines := a.log.with("if state_dir was copied")
 		if len(lines) != 1 || !strings.Contains(lines[0], "our_address=10.58.4.1:80 their_address=10.58.4.66:80") {
-			t.Errorf("logged %q", lines)
+			t.Errorf("logged %q, want one line with both addresses", lines)
 		}
 		if c := a.Counters(); c.Clones != 10 || c.Dropped != [gossip.Reasons]uint64{} {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want 10 clone beats and no drops", c)
 		}
 		clone := func() (found []gossip.Finding) {
 			return slices.DeleteFunc(a.Findings(time.Now()), func(f gossip.Finding) bool { return f.Kind != gossip.FindingClone })
 		}
 		if f := clone(); len(f) != 1 || !strings.Contains(f[0].Text, "at 10.58.4.66:80, sending beats from 10.58.4.66") ||
 			time.Since(f[0].Since) != 10*time.Second {
-			t.Errorf("found %+v", f)
+			t.Errorf("got findings %+v, want one about the clone that began 10 s ago", f)
 		}
 		time.Sleep(time.Minute)
 		if f := clone(); f != nil {
-			t.Errorf("a minute after its last beat: %+v", f)
+			t.Errorf("a minute after the clone's last beat: got findings %+v, want none", f)
 		}
 	})
 }
 
-// Who has no key cannot make a node that seals its beats believe in a clone.
+// A sender without the key cannot make an encrypting node report a clone.
 func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -165,19 +165,20 @@ func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 		}
 		cfg.Keys = keys
 		cfg.Raise = func(heard uint64) uint64 {
-			t.Errorf("the boot is raised above %d", heard)
+			t.Errorf("Raise(%d) was called", heard)
 			return 0
 		}
 		a.run(t, cfg)
 		network.Inject(address(66), beatOf(t, func(n *node.Node) { n.ID, n.Boot = a.id, 1<<40 }, "web"))
 		synctest.Wait()
 		if c := a.Counters(); c.Clones != 0 || c.Dropped[gossip.DropUnsealed] != 1 {
-			t.Errorf("%+v", c)
+			t.Errorf("got counters %+v, want 1 unsealed drop and no clones", c)
 		}
 	})
 }
 
-// As long as the clone's boot was the greater one, the original stayed dead for its peers, even when the clone had gone.
+// The original must raise its boot number above the clone's. Otherwise peers would ignore it even
+// after the clone is gone.
 func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -197,15 +198,15 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		nodes := peer.Nodes(time.Now())
 		if len(nodes) != 1 || nodes[0].Name != "www2" || nodes[0].State != node.Up || nodes[0].Age(time.Now()) > 1200*time.Millisecond {
-			t.Errorf("the peer sees %+v", nodes[0])
+			t.Errorf("the peer sees %+v, want a fresh beat from www2", nodes[0])
 		}
 		if n := len(a.log.with("if state_dir was copied")); n != 1 {
-			t.Errorf("%d lines about the clone", n)
+			t.Errorf("got %d log lines about the clone, want 1", n)
 		}
 	})
 }
 
-// When the clone's host is repaired, the original need not wait for its next turn to raise its boot.
+// When the clone stops, the original raises its boot number without waiting for the rate limit.
 func TestOriginalComesBackAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -220,12 +221,12 @@ func TestOriginalComesBackAtOnce(t *testing.T) {
 		cfg := raises(clone, 3)
 		cfg.ID, cfg.Boot = original.id, 5000
 		clone.run(t, cfg)
-		time.Sleep(30 * time.Second) // both have raised theirs once
+		time.Sleep(30 * time.Second) // both have raised their boot numbers once
 		clone.stop()
 		time.Sleep(5 * time.Second)
 		nodes := peer.Nodes(time.Now())
 		if len(nodes) != 1 || nodes[0].Name != "www2" || nodes[0].Age(time.Now()) > 1200*time.Millisecond {
-			t.Errorf("the peer sees %+v", nodes[0])
+			t.Errorf("the peer sees %+v, want a fresh beat from www2", nodes[0])
 		}
 	})
 }
@@ -243,12 +244,13 @@ func TestNewNodeLearnsPeersImmediately(t *testing.T) {
 		late := join(t, network, 66)
 		time.Sleep(250 * time.Millisecond)
 		if n := len(late.Nodes(time.Now())); n != 9 {
-			t.Errorf("it knows %d of 9 nodes, which beat once a minute", n)
+			t.Errorf("the new node knows %d of 9 nodes that send one beat per minute", n)
 		}
 	})
 }
 
-// Whoever may send a beat could otherwise have requests, cookies and all, sent wherever he likes.
+// Otherwise anyone who can send a beat could direct requests, including their cookies, to any
+// address.
 func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:6379", "169.254.169.254:80", "203.0.113.9:80", "[2001:db8::1]:80"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -257,10 +259,10 @@ func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 			network.Inject(address(66), beatOf(t, func(n *node.Node) { n.Addr = netip.MustParseAddrPort(addr) }, "web"))
 			a.mustSee(t, addr, "")
 			if c := a.Counters(); c.Dropped[gossip.DropAddress] != 1 {
-				t.Errorf("%s: %+v", addr, c)
+				t.Errorf("%s: got counters %+v, want 1 address drop", addr, c)
 			}
 			if n := len(a.log.with("announce an address outside gossip.accept")); n != 1 {
-				t.Errorf("%s: said %d times", addr, n)
+				t.Errorf("%s: logged %d times, want once", addr, n)
 			}
 		})
 	}
@@ -273,7 +275,7 @@ func TestOwnBeatsAreSilentlyIgnored(t *testing.T) {
 		a.mustSee(t, "alone", "")
 		c := a.Counters()
 		if c.Sent < 50 || c.Received != c.Sent || c.Dropped != [gossip.Reasons]uint64{} || len(a.log.with("")) != 0 {
-			t.Errorf("%+v, logged %q", c, a.log.with(""))
+			t.Errorf("got counters %+v and log %q, want all beats received without drops or log lines", c, a.log.with(""))
 		}
 	})
 }
@@ -284,11 +286,11 @@ func TestSetAccept(t *testing.T) {
 		a := join(t, network, 1)
 		accept := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 		a.SetAccept(accept)
-		accept[0] = lan[0] // the list is ours again
+		accept[0] = lan[0] // SetAccept must have copied the list
 		network.Inject(address(66), beatOf(t, nil, "web"))
-		a.mustSee(t, "not accepted any more", "")
+		a.mustSee(t, "no longer accepted", "")
 		there := beatOf(t, func(n *node.Node) { n.Addr = netip.MustParseAddrPort("192.0.2.8:80") }, "web")
 		network.Inject(netip.MustParseAddrPort("[::ffff:192.0.2.7]:9"), there)
-		a.mustSee(t, "accepted, whatever the form of the address", "stranger up")
+		a.mustSee(t, "accepted in IPv4-mapped form", "stranger up")
 	})
 }

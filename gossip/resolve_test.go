@@ -17,39 +17,39 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// names is a name service that knows what a test tells it.
-type names struct {
+// fakeDNS is a resolver whose records and delays a test controls.
+type fakeDNS struct {
 	mu      sync.Mutex
 	hosts   map[string][]string   // addresses
 	srv     map[string][]*net.SRV // by name
 	slow    map[string]time.Duration
 	asked   map[string]int
 	pending int
-	most    int // asked at the same time
+	most    int // maximum number of concurrent lookups
 }
 
-func (n *names) tell(change func(n *names)) {
+func (n *fakeDNS) update(change func(n *fakeDNS)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(n)
 }
 
-// count returns how often a name was asked for.
-func (n *names) count(name string) int {
+// count returns the number of lookups of a name.
+func (n *fakeDNS) count(name string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.asked[name]
 }
 
-// busy returns how many lookups are under way, and how many were at most.
-func (n *names) busy() (pending, most int) {
+// busy returns the current and the maximum number of concurrent lookups.
+func (n *fakeDNS) busy() (pending, most int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.pending, n.most
 }
 
-// ask takes the time that an answer takes.
-func (n *names) ask(ctx context.Context, name string) error {
+// ask counts a lookup and waits for the name's delay.
+func (n *fakeDNS) ask(ctx context.Context, name string) error {
 	n.mu.Lock()
 	if n.asked == nil {
 		n.asked = map[string]int{}
@@ -59,14 +59,14 @@ func (n *names) ask(ctx context.Context, name string) error {
 	n.most = max(n.most, n.pending)
 	slow := n.slow[name]
 	n.mu.Unlock()
-	defer n.tell(func(n *names) { n.pending-- })
+	defer n.update(func(n *fakeDNS) { n.pending-- })
 	if slow > 0 && !sleepContext(ctx, slow) {
 		return ctx.Err()
 	}
 	return nil
 }
 
-func (n *names) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+func (n *fakeDNS) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	if err := n.ask(ctx, host); err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (n *names) LookupNetIP(ctx context.Context, network, host string) ([]netip.
 	}
 	var out []netip.Addr
 	for _, a := range all {
-		// Like Go's own resolver in some set-ups, it gives IPv4 in the form of IPv6.
+		// Like Go's resolver in some configurations, return IPv4-mapped addresses.
 		if x := netip.MustParseAddr(a); network == "ip4" && x.Is4() {
 			out = append(out, netip.AddrFrom16(x.As16()))
 		} else {
@@ -88,9 +88,9 @@ func (n *names) LookupNetIP(ctx context.Context, network, host string) ([]netip.
 	return out, nil
 }
 
-func (n *names) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+func (n *fakeDNS) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	if service != "" || proto != "" {
-		return "", nil, errors.New("the name is to be asked for as it is")
+		return "", nil, errors.New("service and proto must be empty")
 	}
 	if err := n.ask(ctx, name); err != nil {
 		return "", nil, err
@@ -104,19 +104,19 @@ func (n *names) LookupSRV(ctx context.Context, service, proto, name string) (str
 	return name, all, nil
 }
 
-// book is a directory in a test.
-type book struct {
+// testResolver is a peerResolver with a fake DNS and a captured log.
+type testResolver struct {
 	*peerResolver
-	t     *testing.T
-	names *names
-	log   *bytes.Buffer
-	cfg   *UnicastConfig
+	t   *testing.T
+	dns *fakeDNS
+	log *bytes.Buffer
+	cfg *UnicastConfig
 }
 
-// newBook must be called in a synctest bubble. The directory is closed at the end of the test's function by whoever made it.
-func newBook(t *testing.T, own string, n *names, peers ...string) *book {
+// newTestResolver must be called in a synctest bubble. The caller must close the resolver.
+func newTestResolver(t *testing.T, own string, n *fakeDNS, peers ...string) *testResolver {
 	t.Helper()
-	b := &book{t: t, names: n, log: &bytes.Buffer{}}
+	b := &testResolver{t: t, dns: n, log: &bytes.Buffer{}}
 	b.cfg = &UnicastConfig{
 		Listen: netip.MustParseAddrPort(own), Resolver: n,
 		Log: slog.New(slog.NewTextHandler(b.log, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -142,8 +142,8 @@ func parsePeers(t *testing.T, texts ...string) (out []Peer) {
 	return out
 }
 
-// knows checks the addresses once all that can happen now has happened.
-func (b *book) knows(want ...string) {
+// checkAddrs waits until the bubble is idle and checks the resolved addresses.
+func (b *testResolver) checkAddrs(want ...string) {
 	b.t.Helper()
 	synctest.Wait()
 	got := []string{}
@@ -158,8 +158,8 @@ func (b *book) knows(want ...string) {
 // bubbleStart is when the clock of every synctest bubble starts.
 func bubbleStart() time.Time { return time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) }
 
-// said returns what was logged since the call before.
-func (b *book) said() string {
+// takeLog returns what was logged since the previous call.
+func (b *testResolver) takeLog() string {
 	synctest.Wait()
 	defer b.log.Reset()
 	return b.log.String()
@@ -186,30 +186,30 @@ func TestAddressesOfPeers(t *testing.T) {
 		want  []string
 		warns bool
 	}{
-		"addresses as they stand":            {"10.58.4.1:4445", []string{"10.58.4.9:1", "10.58.4.2:2"}, []string{"10.58.4.9:1", "10.58.4.2:2"}, false},
-		"our own is left out":                {"10.58.4.1:4445", []string{"10.58.4.1:4445", "10.58.4.2:4445"}, []string{"10.58.4.2:4445"}, false},
-		"our own address with another port":  {"10.58.4.1:4445", []string{"10.58.4.1:4446"}, []string{"10.58.4.1:4446"}, false},
-		"all addresses of a name, in order":  {"10.58.4.1:4445", []string{"web:7"}, []string{"10.58.4.2:7", "10.58.4.3:7"}, false},
-		"the same from an IPv6 socket":       {"[fd58:4::1]:4445", []string{"web:7"}, []string{"[fd58:4::2]:7"}, false},
-		"a name that is ourselves":           {"10.58.4.1:4445", []string{"self:4445"}, nil, false},
-		"a name twice over":                  {"10.58.4.1:4445", []string{"web:7", "10.58.4.3:7", "web:7"}, []string{"10.58.4.2:7", "10.58.4.3:7"}, false},
-		"addresses that are no host's":       {"10.58.4.1:4445", []string{"odd:7"}, []string{"10.58.4.4:7"}, false},
-		"addresses that are no host's, IPv6": {"[fd58:4::1]:4445", []string{"odd:7"}, nil, true},
-		"a name of the other family":         {"10.58.4.1:4445", []string{"six:7", "10.58.4.2:7"}, []string{"10.58.4.2:7"}, true},
-		"an address of the other family":     {"10.58.4.1:4445", []string{"[fd58:4::9]:7", "10.58.4.2:7"}, []string{"10.58.4.2:7"}, false},
-		"SRV records":                        {"10.58.4.1:4445", []string{"_bh._udp.x"}, []string{"10.58.4.5:1", "10.58.4.6:2", "10.58.4.7:2", "10.58.4.6:3", "10.58.4.7:3"}, false},
-		"SRV records that name nothing":      {"10.58.4.1:4445", []string{"_gone._udp.x"}, nil, true},
-		"SRV records, some of no host":       {"10.58.4.1:4445", []string{"_part._udp.x"}, []string{"10.58.4.5:9"}, true},
-		"SRV records with nonsense":          {"10.58.4.1:4445", []string{"_spoof._udp.x"}, []string{"10.58.4.5:8"}, false},
-		"an unknown name among others":       {"10.58.4.1:4445", []string{"nobody:1", "_no._udp.x", "web:1"}, []string{"10.58.4.2:1", "10.58.4.3:1"}, true},
+		"literal addresses":                   {"10.58.4.1:4445", []string{"10.58.4.9:1", "10.58.4.2:2"}, []string{"10.58.4.9:1", "10.58.4.2:2"}, false},
+		"own address is omitted":              {"10.58.4.1:4445", []string{"10.58.4.1:4445", "10.58.4.2:4445"}, []string{"10.58.4.2:4445"}, false},
+		"own address with another port":       {"10.58.4.1:4445", []string{"10.58.4.1:4446"}, []string{"10.58.4.1:4446"}, false},
+		"all addresses of a name, in order":   {"10.58.4.1:4445", []string{"web:7"}, []string{"10.58.4.2:7", "10.58.4.3:7"}, false},
+		"name on an IPv6 socket":              {"[fd58:4::1]:4445", []string{"web:7"}, []string{"[fd58:4::2]:7"}, false},
+		"name of this host":                   {"10.58.4.1:4445", []string{"self:4445"}, nil, false},
+		"duplicates are removed":              {"10.58.4.1:4445", []string{"web:7", "10.58.4.3:7", "web:7"}, []string{"10.58.4.2:7", "10.58.4.3:7"}, false},
+		"non-host addresses are omitted":      {"10.58.4.1:4445", []string{"odd:7"}, []string{"10.58.4.4:7"}, false},
+		"non-host IPv6 addresses are omitted": {"[fd58:4::1]:4445", []string{"odd:7"}, nil, true},
+		"a name of the other family":          {"10.58.4.1:4445", []string{"six:7", "10.58.4.2:7"}, []string{"10.58.4.2:7"}, true},
+		"an address of the other family":      {"10.58.4.1:4445", []string{"[fd58:4::9]:7", "10.58.4.2:7"}, []string{"10.58.4.2:7"}, false},
+		"SRV records":                         {"10.58.4.1:4445", []string{"_bh._udp.x"}, []string{"10.58.4.5:1", "10.58.4.6:2", "10.58.4.7:2", "10.58.4.6:3", "10.58.4.7:3"}, false},
+		"SRV records without a target":        {"10.58.4.1:4445", []string{"_gone._udp.x"}, nil, true},
+		"SRV records with an unknown target":  {"10.58.4.1:4445", []string{"_part._udp.x"}, []string{"10.58.4.5:9"}, true},
+		"SRV records with invalid targets":    {"10.58.4.1:4445", []string{"_spoof._udp.x"}, []string{"10.58.4.5:8"}, false},
+		"an unknown name among others":        {"10.58.4.1:4445", []string{"nobody:1", "_no._udp.x", "web:1"}, []string{"10.58.4.2:1", "10.58.4.3:1"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBook(t, tc.own, &names{hosts: hosts, srv: srv}, tc.peers...)
+				b := newTestResolver(t, tc.own, &fakeDNS{hosts: hosts, srv: srv}, tc.peers...)
 				defer b.close()
-				b.knows(tc.want...)
-				if said := b.said(); (said != "") != tc.warns {
-					t.Errorf("it said:\n%s", said)
+				b.checkAddrs(tc.want...)
+				if logged := b.takeLog(); (logged != "") != tc.warns {
+					t.Errorf("got log:\n%s\nwant a warning = %v", logged, tc.warns)
 				}
 			})
 		})
@@ -218,68 +218,68 @@ func TestAddressesOfPeers(t *testing.T) {
 
 func TestNamesAreLookedUpAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{hosts: map[string][]string{"web": {"10.58.4.2"}}}
-		b := newBook(t, "10.58.4.1:4445", n, "web:4445")
+		n := &fakeDNS{hosts: map[string][]string{"web": {"10.58.4.2"}}}
+		b := newTestResolver(t, "10.58.4.1:4445", n, "web:4445")
 		defer b.close()
-		b.knows("10.58.4.2:4445")
-		n.tell(func(n *names) { n.hosts["web"] = []string{"10.58.4.3", "10.58.4.4"} })
+		b.checkAddrs("10.58.4.2:4445")
+		n.update(func(n *fakeDNS) { n.hosts["web"] = []string{"10.58.4.3", "10.58.4.4"} })
 		time.Sleep(lookupInterval * 8 / 10)
-		b.knows("10.58.4.2:4445")
+		b.checkAddrs("10.58.4.2:4445")
 		time.Sleep(lookupInterval * 3 / 10)
-		b.knows("10.58.4.3:4445", "10.58.4.4:4445")
+		b.checkAddrs("10.58.4.3:4445", "10.58.4.4:4445")
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if got := n.count("web"); got < 110 || got > 133 { // 120 in an hour, give or take a tenth
-			t.Errorf("asked %d times in an hour", got)
+		if got := n.count("web"); got < 110 || got > 133 { // 120 per hour, with 10% jitter
+			t.Errorf("got %d lookups in an hour, want about 120", got)
 		}
-		if said := b.said(); said != "" {
-			t.Errorf("it said:\n%s", said)
+		if logged := b.takeLog(); logged != "" {
+			t.Errorf("unexpected log:\n%s", logged)
 		}
 	})
 }
 
 func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{
+		n := &fakeDNS{
 			hosts: map[string][]string{"web": {"10.58.4.2"}, "a": {"10.58.4.5"}, "b": {"10.58.4.6"}},
 			srv:   map[string][]*net.SRV{"_bh._udp.x": {{Target: "a", Port: 1}, {Target: "b", Port: 1}}},
 		}
-		b := newBook(t, "10.58.4.1:4445", n, "web:4445", "_bh._udp.x")
+		b := newTestResolver(t, "10.58.4.1:4445", n, "web:4445", "_bh._udp.x")
 		defer b.close()
 		all := []string{"10.58.4.2:4445", "10.58.4.5:1", "10.58.4.6:1"}
-		b.knows(all...)
+		b.checkAddrs(all...)
 		srv := n.srv
-		n.tell(func(n *names) { n.hosts, n.srv = nil, nil })
+		n.update(func(n *fakeDNS) { n.hosts, n.srv = nil, nil })
 		time.Sleep(time.Hour)
-		b.knows(all...)
-		said := b.said()
-		if got := strings.Count(said, "cannot resolve"); got != 2 || strings.Count(said, "\n") != 2 {
-			t.Errorf("it said, of two names:\n%s", said)
+		b.checkAddrs(all...)
+		logged := b.takeLog()
+		if got := strings.Count(logged, "cannot resolve"); got != 2 || strings.Count(logged, "\n") != 2 {
+			t.Errorf("got log:\n%s\nwant one line for each of the two names", logged)
 		}
-		// Of the hosts that records name, one comes back at another address, one is no more, and one cannot be looked up.
-		n.tell(func(n *names) {
+		// The SRV records resolve again. Target a has a new address, and target b still fails.
+		n.update(func(n *fakeDNS) {
 			n.srv = srv
 			n.hosts = map[string][]string{"a": {"10.58.4.7"}, "web": {"10.58.4.2"}}
 		})
 		time.Sleep(time.Minute)
-		b.knows("10.58.4.2:4445", "10.58.4.7:1", "10.58.4.6:1")
-		if said := b.said(); strings.Count(said, "resolves again") != 1 || !strings.Contains(said, "name=web addresses=1") {
-			t.Errorf("it said:\n%s", said)
+		b.checkAddrs("10.58.4.2:4445", "10.58.4.7:1", "10.58.4.6:1")
+		if logged := b.takeLog(); strings.Count(logged, "resolves again") != 1 || !strings.Contains(logged, "name=web addresses=1") {
+			t.Errorf("got log:\n%s\nwant one line that web resolves again", logged)
 		}
-		n.tell(func(n *names) { n.srv = map[string][]*net.SRV{"_bh._udp.x": {{Target: "a", Port: 1}}} })
+		n.update(func(n *fakeDNS) { n.srv = map[string][]*net.SRV{"_bh._udp.x": {{Target: "a", Port: 1}}} })
 		time.Sleep(time.Minute)
-		b.knows("10.58.4.2:4445", "10.58.4.7:1")
-		if said := b.said(); strings.Count(said, "resolves again") != 1 {
-			t.Errorf("it said:\n%s", said)
+		b.checkAddrs("10.58.4.2:4445", "10.58.4.7:1")
+		if logged := b.takeLog(); strings.Count(logged, "resolves again") != 1 {
+			t.Errorf("got log:\n%s\nwant one line that the SRV name resolves again", logged)
 		}
 	})
 }
 
-// A host may start before its network does: then the first answer must not be half a minute away.
+// A host may start before its network is up. The first retry must not take the full 30 s.
 func TestFailedLookupIsRetriedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{}
-		b := newBook(t, "10.58.4.1:4445", n, "web:4445")
+		n := &fakeDNS{}
+		b := newTestResolver(t, "10.58.4.1:4445", n, "web:4445")
 		defer b.close()
 		var at []time.Duration
 		for range 900 { // tenths of seconds
@@ -290,7 +290,7 @@ func TestFailedLookupIsRetriedSoon(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if len(at) < 7 {
-			t.Fatalf("asked after %v", at)
+			t.Fatalf("got lookups at %v, want at least 7", at)
 		}
 		for i, want := range []time.Duration{1, 2, 4, 8, 16, 30} {
 			want *= time.Second
@@ -303,7 +303,7 @@ func TestFailedLookupIsRetriedSoon(t *testing.T) {
 
 func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{hosts: map[string][]string{}, slow: map[string]time.Duration{}}
+		n := &fakeDNS{hosts: map[string][]string{}, slow: map[string]time.Duration{}}
 		var peers, fast []string
 		for i := range 20 {
 			host := fmt.Sprintf("web%d", i)
@@ -315,14 +315,14 @@ func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 			}
 			peers = append(peers, host+":4445")
 		}
-		b := newBook(t, "10.58.4.1:4445", n, peers...)
-		b.knows(fast...)
+		b := newTestResolver(t, "10.58.4.1:4445", n, peers...)
+		b.checkAddrs(fast...)
 		if _, most := n.busy(); most > maxConcurrentLookups {
 			t.Errorf("%d lookups at a time, want at most %d", most, maxConcurrentLookups)
 		}
 		time.Sleep(lookupTimeout)
-		if said := b.said(); strings.Count(said, "cannot resolve") != 5 {
-			t.Errorf("after %v it said:\n%s", lookupTimeout, said)
+		if logged := b.takeLog(); strings.Count(logged, "cannot resolve") != 5 {
+			t.Errorf("after %v: got log:\n%s\nwant 5 failures", lookupTimeout, logged)
 		}
 		time.Sleep(minLookupRetryDelay * 3 / 2)
 		synctest.Wait()
@@ -330,62 +330,62 @@ func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 		pending, _ := n.busy()
 		b.close()
 		if took := time.Since(before); took != 0 || pending != 5 {
-			t.Errorf("with %d lookups under way it ended after %v", pending, took)
+			t.Errorf("with %d lookups pending, close took %v; want 5 and 0s", pending, took)
 		}
 		if after, _ := n.busy(); after != 0 {
-			t.Errorf("%d lookups go on after the end", after)
+			t.Errorf("%d lookups are still pending after close", after)
 		}
 	})
 }
 
 func TestTooManyAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{hosts: map[string][]string{}}
+		n := &fakeDNS{hosts: map[string][]string{}}
 		for i := range MaxPeers + 100 {
 			n.hosts["web"] = append(n.hosts["web"], netip.AddrFrom4([4]byte{10, 60, byte(i >> 8), byte(i)}).String())
 		}
 		n.hosts["rest"] = []string{"10.61.0.1"}
-		b := newBook(t, "10.58.4.1:4445", n, "10.58.4.2:4445", "web:4445", "rest:4445")
+		b := newTestResolver(t, "10.58.4.1:4445", n, "10.58.4.2:4445", "web:4445", "rest:4445")
 		defer b.close()
 		synctest.Wait()
 		got := b.currentAddrs()
 		if len(got) != MaxPeers || got[0].String() != "10.58.4.2:4445" || got[MaxPeers-1].String() != "10.60.3.254:4445" {
-			t.Errorf("%d addresses, from %v to %v", len(got), got[0], got[len(got)-1])
+			t.Errorf("got %d addresses from %v to %v, want the first MaxPeers", len(got), got[0], got[len(got)-1])
 		}
 		time.Sleep(time.Hour)
-		if said := b.said(); strings.Count(said, "too many addresses") != 1 {
-			t.Errorf("it said:\n%s", said)
+		if logged := b.takeLog(); strings.Count(logged, "too many addresses") != 1 {
+			t.Errorf("got log:\n%s\nwant one warning about too many addresses", logged)
 		}
-		n.tell(func(n *names) { n.hosts["web"] = []string{"10.60.0.0"} })
+		n.update(func(n *fakeDNS) { n.hosts["web"] = []string{"10.60.0.0"} })
 		time.Sleep(time.Minute)
-		b.knows("10.58.4.2:4445", "10.60.0.0:4445", "10.61.0.1:4445")
+		b.checkAddrs("10.58.4.2:4445", "10.60.0.0:4445", "10.61.0.1:4445")
 	})
 }
 
 func TestSetPeersKeepsResolvedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &names{hosts: map[string][]string{"web": {"10.58.4.2"}, "old": {"10.58.4.3"}, "new": {"10.58.4.4"}}}
-		b := newBook(t, "10.58.4.1:4445", n, "web:4445", "old:4445", "10.58.4.9:4445")
-		b.knows("10.58.4.2:4445", "10.58.4.3:4445", "10.58.4.9:4445")
-		n.tell(func(n *names) { n.slow = map[string]time.Duration{"web": time.Second, "new": time.Second} })
+		n := &fakeDNS{hosts: map[string][]string{"web": {"10.58.4.2"}, "old": {"10.58.4.3"}, "new": {"10.58.4.4"}}}
+		b := newTestResolver(t, "10.58.4.1:4445", n, "web:4445", "old:4445", "10.58.4.9:4445")
+		b.checkAddrs("10.58.4.2:4445", "10.58.4.3:4445", "10.58.4.9:4445")
+		n.update(func(n *fakeDNS) { n.slow = map[string]time.Duration{"web": time.Second, "new": time.Second} })
 		before := b.peerResolver
 		before.close()
 		b.peerResolver = newPeerResolver(b.cfg, parsePeers(t, "10.58.4.8:4445", "web:4445", "new:4445"), before)
 		defer func() { b.close() }()
-		b.knows("10.58.4.8:4445", "10.58.4.2:4445")
+		b.checkAddrs("10.58.4.8:4445", "10.58.4.2:4445")
 		time.Sleep(time.Second)
-		b.knows("10.58.4.8:4445", "10.58.4.2:4445", "10.58.4.4:4445")
+		b.checkAddrs("10.58.4.8:4445", "10.58.4.2:4445", "10.58.4.4:4445")
 		asked := n.count("old")
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if n.count("old") != asked {
-			t.Error("a name that is not there any more is looked up still")
+			t.Error("a removed name is still being looked up")
 		}
 	})
 }
 
 func TestPeerLookUp(t *testing.T) {
-	service := &names{
+	service := &fakeDNS{
 		hosts: map[string][]string{
 			"web.example": {"10.58.4.2", "::ffff:10.58.4.3", "fd58:4::4"}, "www.example": {"10.58.4.5"}, "none.example": {},
 		},
@@ -398,7 +398,7 @@ func TestPeerLookUp(t *testing.T) {
 		peer  string
 		most  int
 		want  string
-		wrong string // part of the error; "" is none
+		wrong string // substring of the error; empty for no error
 	}{
 		{"10.58.4.9:4445", 8, "10.58.4.9:4445", ""},
 		{"web.example:1", 8, "10.58.4.2:1 10.58.4.3:1 [fd58:4::4]:1", ""},
@@ -406,7 +406,7 @@ func TestPeerLookUp(t *testing.T) {
 		{"gone.example:1", 8, "", "no such host"},
 		{"none.example:1", 8, "", "none.example has no address"},
 		{"_a._udp.example", 8, "10.58.4.2:7 10.58.4.3:7 [fd58:4::4]:7 10.58.4.5:9", "no such host"},
-		{"_a._udp.example", 1, "", "no such host"}, // by name, gone.example is the first
+		{"_a._udp.example", 1, "", "no such host"}, // gone.example sorts first
 		{"_b._udp.example", 8, "", "has a host and a port"},
 		{"_c._udp.example", 8, "", "no such host"},
 	} {
@@ -416,10 +416,10 @@ func TestPeerLookUp(t *testing.T) {
 			all = append(all, a.String())
 		}
 		if text := strings.Join(all, " "); text != tc.want {
-			t.Errorf("%s, %d at most: %s, want %s", tc.peer, tc.most, text, tc.want)
+			t.Errorf("%s, limit %d: got %s, want %s", tc.peer, tc.most, text, tc.want)
 		}
-		if said := fmt.Sprint(err); (err != nil) != (tc.wrong != "") || !strings.Contains(said, tc.wrong) && tc.wrong != "" {
-			t.Errorf("%s, %d at most: the error is %v, want %q", tc.peer, tc.most, err, tc.wrong)
+		if logged := fmt.Sprint(err); (err != nil) != (tc.wrong != "") || !strings.Contains(logged, tc.wrong) && tc.wrong != "" {
+			t.Errorf("%s, limit %d: got error %v, want %q", tc.peer, tc.most, err, tc.wrong)
 		}
 	}
 }

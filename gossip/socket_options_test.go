@@ -8,15 +8,16 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// On lo a beat arrives whatever the options of its socket. So they are read back here, but for the interface of multicast,
-// which Linux does not tell. That they do what they are for, the tests in network namespaces show. Nothing is sent.
+// On lo, a beat arrives regardless of the socket options, so this test reads them back and sends
+// nothing. Linux does not report the IPv4 multicast interface. The tests in network namespaces
+// check the options' effects.
 func TestMulticastSocketOptions(t *testing.T) {
 	source := netip.MustParseAddr("127.0.0.1")
 	for ttl := range 3 {
 		group := Destination{Addr: netip.MustParseAddrPort("239.255.99.99:31999"), TTL: ttl}
 		tr, err := ListenMulticast(SocketConfig{Destination: group, Source: source})
 		if err != nil {
-			t.Skipf("multicast cannot be had on lo: %v", err)
+			t.Skipf("multicast is not available on lo: %v", err)
 		}
 		defer tr.Close()
 		out := ipv4.NewPacketConn(tr.(*socketPair).sendConn)
@@ -31,7 +32,7 @@ func TestMulticastSocketOptions(t *testing.T) {
 	group6 := Destination{Addr: netip.MustParseAddrPort("[ff05::9999]:31999"), TTL: 3}
 	tr, err := ListenMulticast(SocketConfig{Destination: group6, Source: netip.MustParseAddr("::1")})
 	if err != nil {
-		t.Skipf("IPv6 cannot be had on lo: %v", err)
+		t.Skipf("IPv6 is not available on lo: %v", err)
 	}
 	defer tr.Close()
 	out := ipv6.NewPacketConn(tr.(*socketPair).sendConn)
@@ -39,10 +40,10 @@ func TestMulticastSocketOptions(t *testing.T) {
 		t.Errorf("hop limit %d, %v; want 3", got, err)
 	}
 	if got, err := out.MulticastLoopback(); !got || err != nil {
-		t.Errorf("loopback of IPv6 %v, %v; want true", got, err)
+		t.Errorf("IPv6 loopback %v, %v; want true", got, err)
 	}
 	if got, err := out.MulticastInterface(); err != nil || got.Name != "lo" {
-		t.Errorf("IPv6 leaves by %v, %v; want lo", got, err)
+		t.Errorf("IPv6 interface %v, %v; want lo", got, err)
 	}
 }
 
@@ -51,13 +52,13 @@ func TestBroadcastSocketOptions(t *testing.T) {
 	all := Destination{Addr: netip.MustParseAddrPort("127.255.255.255:31999")}
 	tr, err := ListenBroadcast(SocketConfig{Destination: all, Source: source})
 	if err != nil {
-		t.Skipf("broadcast cannot be had on lo: %v", err)
+		t.Skipf("broadcast is not available on lo: %v", err)
 	}
 	defer tr.Close()
 	s := tr.(*socketPair)
 	var cm ipv4.ControlMessage
 	if err := cm.Parse(s.sendOOB); err != nil || cm.IfIndex != s.ifi.Index {
-		t.Errorf("broadcast leaves by interface %d, %v; want %d", cm.IfIndex, err, s.ifi.Index)
+		t.Errorf("broadcast interface %d, %v; want %d", cm.IfIndex, err, s.ifi.Index)
 	}
 }
 
@@ -66,7 +67,7 @@ func TestSourceAddressAvoidsVirtualIP(t *testing.T) {
 	for _, better := range []string{"fe80::1/64", "fd00::100/128", "fd00::1/64"} {
 		p := netip.MustParsePrefix(better)
 		if h.addrs = append(h.addrs, p); h.firstAddr(false) != p.Addr() {
-			t.Errorf("of %v they leave from %v", h.addrs, h.firstAddr(false))
+			t.Errorf("addresses %v: got source %v, want the last one", h.addrs, h.firstAddr(false))
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// reporter sees what a host reports by IGMP that it has joined.
+// reporter captures the IGMP reports that a host sends.
 type reporter struct {
 	t  *testing.T
 	fd int
@@ -25,7 +25,7 @@ type reporter struct {
 func newReporter(t *testing.T, h *lab.Host) *reporter {
 	t.Helper()
 	r := &reporter{t: t}
-	// In the byte order of the network; what the host itself sends comes only to who wants all protocols.
+	// The protocol is in network byte order. Outgoing packets are visible only with ETH_P_ALL.
 	all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
 	err := h.Do(func() (err error) {
 		ifi, err := net.InterfaceByName(h.Dev)
@@ -47,7 +47,7 @@ func newReporter(t *testing.T, h *lab.Host) *reporter {
 	return r
 }
 
-// joins waits that long at most for a report that the group was joined.
+// joins reports whether the host sends a join report for the group within the given time.
 func (r *reporter) joins(group netip.Addr, within time.Duration) bool {
 	b := make([]byte, 2048)
 	for end := time.Now().Add(within); time.Now().Before(end); {
@@ -63,8 +63,8 @@ func (r *reporter) joins(group netip.Addr, within time.Duration) bool {
 	return false
 }
 
-// reportsJoin reads a packet of IPv4: a report of IGMPv3 (RFC 3376, section 4.2) with a record that the group is listened to
-// from now on.
+// reportsJoin reports whether an IPv4 packet is an IGMPv3 report (RFC 3376, section 4.2) that joins
+// the group.
 func reportsJoin(b []byte, group netip.Addr) bool {
 	const igmp, report, changeToExclude = 2, 0x22, 4
 	if len(b) < 20 || b[0]>>4 != 4 || b[9] != igmp {
@@ -82,7 +82,7 @@ func reportsJoin(b []byte, group netip.Addr) bool {
 	return false
 }
 
-// Joining again is worth something only if switches hear of it.
+// Rejoining helps only if it sends an IGMP report to the switches.
 func TestRejoinIsReported(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
 	r := newReporter(t, h)
@@ -99,30 +99,30 @@ func TestRejoinIsReported(t *testing.T) {
 	})
 	again, ok := tr.(interface{ Rejoin() error })
 	if !ok {
-		t.Fatal("the group cannot be joined again")
+		t.Fatal("the transport has no Rejoin method")
 	}
 	if err := again.Rejoin(); err != nil {
 		t.Fatal(err)
 	}
 	if !r.joins(group, 5*time.Second) {
-		t.Error("that it was joined again was not reported")
+		t.Error("Rejoin sent no IGMP report")
 	}
 	send(t, tr, "still here")
-	hearsFirst(t, tr, "still here")
+	mustReceive(t, tr, "still here")
 
 	all := groupAt(t, h, "10.58.4.255:4446", h.Addr)
 	if err := all.(interface{ Rejoin() error }).Rejoin(); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("broadcast was joined again: %v", err)
+		t.Errorf("broadcast Rejoin: got %v, want ErrUnsupported", err)
 	}
 	if err := tr.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if again.Rejoin() == nil {
-		t.Error("a group was joined with a closed socket")
+		t.Error("Rejoin succeeded on a closed socket")
 	}
 }
 
-// The way of a group at a host is that by its interface, and it is lost when that is.
+// The send path follows the interface, and is lost when the interface is unusable.
 func TestSendPathOnLabHost(t *testing.T) {
 	l := lab.New(t, 1)
 	h := l.Host(1)
@@ -149,13 +149,13 @@ func TestSendPathOnLabHost(t *testing.T) {
 	}{
 		{"down", h.LinkDown, true, false},
 		{"up", h.LinkUp, false, true},
-		{"the cable is pulled", func() { l.Cut(1) }, true, false},
-		{"and plugged in", func() { l.Heal(1) }, false, true},
-		{"another name", func() { h.Rename("lan0") }, false, false},
-		{"its old name", func() { h.Rename("eth0") }, false, true},
+		{"cable unplugged", func() { l.Cut(1) }, true, false},
+		{"cable plugged in", func() { l.Heal(1) }, false, true},
+		{"renamed", func() { h.Rename("lan0") }, false, false},
+		{"renamed back", func() { h.Rename("eth0") }, false, true},
 		{"gone", h.Unplug, true, false},
-		{"another one in its place", h.Plug, false, false},
-		{"another address", func() { h.Readdress(netip.MustParseAddr("10.58.4.9")) }, true, false},
+		{"replaced", h.Plug, false, false},
+		{"address changed", func() { h.Readdress(netip.MustParseAddr("10.58.4.9")) }, true, false},
 	} {
 		step.change()
 		lab.Eventually(t, 5*time.Second, func() error {

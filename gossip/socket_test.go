@@ -16,7 +16,7 @@ import (
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// group returns a destination on this host that hardly anybody else uses at the moment.
+// group returns a random multicast destination with TTL 0, which other tests are unlikely to use.
 func group() gossip.Destination {
 	addr := netip.AddrFrom4([4]byte{239, 255, byte(rand.IntN(256)), byte(1 + rand.IntN(254))})
 	return gossip.Destination{Addr: netip.AddrPortFrom(addr, freePort()), TTL: 0}
@@ -26,9 +26,9 @@ func broadcast() gossip.Destination {
 	return gossip.Destination{Addr: netip.AddrPortFrom(netip.MustParseAddr("127.255.255.255"), freePort())}
 }
 
-func freePort() uint16 { return uint16(20000 + rand.IntN(12000)) } // below the ports that Linux gives out by itself
+func freePort() uint16 { return uint16(20000 + rand.IntN(12000)) } // below Linux's ephemeral ports
 
-// open opens one end of dst on lo.
+// open opens a transport for dst on lo.
 func open(t *testing.T, dst gossip.Destination, source netip.Addr) gossip.Transport {
 	t.Helper()
 	tr, err := gossip.Open(dst, gossip.SocketConfig{Source: source})
@@ -39,25 +39,25 @@ func open(t *testing.T, dst gossip.Destination, source netip.Addr) gossip.Transp
 	return tr
 }
 
-// needLoopback skips the test if what is sent to dst on lo does not come back, as in a sandbox that filters it.
+// needLoopback skips the test if datagrams to dst do not loop back on lo, as in some sandboxes.
 func needLoopback(t *testing.T, dst gossip.Destination) {
 	t.Helper()
 	tr, err := gossip.Open(dst, gossip.SocketConfig{Source: loopback})
 	if err != nil {
-		t.Skipf("%v cannot be had on lo: %v", dst, err)
+		t.Skipf("cannot open %v on lo: %v", dst, err)
 	}
 	defer tr.Close()
 	if err := tr.Send([]byte("?")); err != nil {
-		t.Skipf("%v cannot be sent to on lo: %v", dst, err)
+		t.Skipf("cannot send to %v on lo: %v", dst, err)
 	}
 	if _, err := next(tr, 2*time.Second); err != nil {
-		t.Skipf("what is sent to %v on lo does not come back", dst)
+		t.Skipf("datagrams to %v do not loop back on lo", dst)
 	}
 }
 
 // next returns the next datagram. If none comes in time, it closes the transport.
-func next(tr gossip.Transport, patience time.Duration) (string, error) {
-	timer := time.AfterFunc(patience, func() { _ = tr.Close() })
+func next(tr gossip.Transport, timeout time.Duration) (string, error) {
+	timer := time.AfterFunc(timeout, func() { _ = tr.Close() })
 	defer timer.Stop()
 	b := make([]byte, 2048)
 	n, _, err := tr.Receive(b)
@@ -102,7 +102,7 @@ func TestSocketsReceiveOnlyTheirDestination(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := next(s, 5*time.Second); err != nil {
-					t.Fatalf("%v does not hear itself: %v", s, err)
+					t.Fatalf("%v did not receive its own datagram: %v", s, err)
 				}
 			}
 			unicast(t, port, "nor this")
@@ -110,7 +110,7 @@ func TestSocketsReceiveOnlyTheirDestination(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := next(listener, 5*time.Second); got != "for you" {
-				t.Errorf("%q, %v", got, err)
+				t.Errorf("got %q, %v; want \"for you\"", got, err)
 			}
 		})
 	}
@@ -142,7 +142,7 @@ func TestReceiveAllocatesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations a datagram, want 0", got)
+		t.Errorf("got %v allocations per datagram, want 0", got)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestOpenRejects(t *testing.T) {
 			_, err := gossip.Open(dst, gossip.SocketConfig{Interface: "nosuch0", Source: loopback})
 			return err
 		}, `unknown interface "nosuch0": want one of lo 127.0.0.1`},
-		"somebody else's address": {func() error {
+		"non-local source address": {func() error {
 			_, err := gossip.Open(dst, gossip.SocketConfig{Interface: "lo", Source: netip.MustParseAddr("203.0.113.7")})
 			return err
 		}, "send from 203.0.113.7"},
@@ -176,8 +176,8 @@ func TestOpenRejects(t *testing.T) {
 		})
 	}
 	if tr := open(t, dst, loopback); tr.String() != dst.String() {
-		t.Errorf("it is called %q, want %q", tr, dst)
+		t.Errorf("String() = %q, want %q", tr, dst)
 	} else if err := tr.Close(); err != nil || !errors.Is(tr.Send(nil), net.ErrClosed) {
-		t.Errorf("Close: %v", err)
+		t.Errorf("Close returned %v, want nil and then net.ErrClosed from Send", err)
 	}
 }

@@ -15,7 +15,7 @@ func beatNamesakes(table *Table, timelines ...string) (now time.Time) {
 	for second := range 4 * len(timelines[0]) {
 		now = start.Add(time.Duration(second) * time.Second)
 		for i, timeline := range timelines {
-			b := of(id(uint64(10+i)), beat(1, uint64(1+second), "web"))
+			b := withID(id(uint64(10+i)), beat(1, uint64(1+second), "web"))
 			switch timeline[second/4] {
 			case '.':
 				continue
@@ -36,21 +36,21 @@ func TestLiveNodeSupersedesSilentNamesake(t *testing.T) {
 		timelines []string
 		want      []int // indexes of the remaining nodes
 	}{
-		"replaced at once":              {[]string{"x...", ".xxx"}, []int{1}},
-		"replaced later":                {[]string{"x.....", ".....x"}, []int{1}},
-		"replaced after a shutdown":     {[]string{"xl...", "..xxx"}, []int{1}},
-		"not silent yet":                {[]string{"x.", ".x"}, []int{0, 1}},
-		"crash loop":                    {[]string{"x.....", ".x....", "..x...", "...xxx"}, []int{3}},
-		"successor dies too":            {[]string{"x....", ".x..."}, []int{1}},
-		"successor is leaving":          {[]string{"x...", "...l"}, []int{0, 1}},
-		"one of two clones dies":        {[]string{"x.....", "xxxxxx"}, []int{0, 1}},
-		"a clone is briefly silent":     {[]string{"x...xx", "xxxxxx"}, []int{0, 1}},
-		"clones return one by one":      {[]string{"x......", "x...xxx"}, []int{0, 1}},
-		"two clones die, one is new":    {[]string{"x.....", "xx....", "....xx"}, []int{0, 2}},
-		"one of two clones is replaced": {[]string{"x.....", "xxxxxx", "....xx"}, []int{1, 2}},
-		"superseded, but only cut off":  {[]string{"x....x", "..xxxx"}, []int{0, 1}},
-		"encrypted successor":           {[]string{"k...", ".kkk"}, []int{1}},
-		"unencrypted successor":         {[]string{"k...", ".xxx"}, []int{0, 1}},
+		"replaced at once":                     {[]string{"x...", ".xxx"}, []int{1}},
+		"replaced later":                       {[]string{"x.....", ".....x"}, []int{1}},
+		"replaced after a shutdown":            {[]string{"xl...", "..xxx"}, []int{1}},
+		"not silent yet":                       {[]string{"x.", ".x"}, []int{0, 1}},
+		"crash loop":                           {[]string{"x.....", ".x....", "..x...", "...xxx"}, []int{3}},
+		"successor dies too":                   {[]string{"x....", ".x..."}, []int{1}},
+		"successor is leaving":                 {[]string{"x...", "...l"}, []int{0, 1}},
+		"one of two clones dies":               {[]string{"x.....", "xxxxxx"}, []int{0, 1}},
+		"a clone is briefly silent":            {[]string{"x...xx", "xxxxxx"}, []int{0, 1}},
+		"clones return one by one":             {[]string{"x......", "x...xxx"}, []int{0, 1}},
+		"two clones die, one is new":           {[]string{"x.....", "xx....", "....xx"}, []int{0, 2}},
+		"one of two clones is replaced":        {[]string{"x.....", "xxxxxx", "....xx"}, []int{1, 2}},
+		"superseded node was only partitioned": {[]string{"x....x", "..xxxx"}, []int{0, 1}},
+		"encrypted successor":                  {[]string{"k...", ".kkk"}, []int{1}},
+		"unencrypted successor":                {[]string{"k...", ".xxx"}, []int{0, 1}},
 	} {
 		table := NewTable(selfID, selfBoot)
 		beatNamesakes(table, c.timelines...)
@@ -83,10 +83,10 @@ func TestForgetRemovesOnlySilentNodesUntilTheirNextBeat(t *testing.T) {
 	if g.Forget(id(11), now) || g.Forget(id(99), now) || !g.Forget(id(10), now) || g.Known() != 1 {
 		t.Errorf("%d nodes remain, want only the live one", g.Known())
 	}
-	if got := g.table.Observe(of(id(10), beat(1, 4)), from, now); got != Replay {
+	if got := g.table.Observe(withID(id(10), beat(1, 4)), from, now); got != Replay {
 		t.Errorf("replayed beat: result %v", got)
 	}
-	if got := g.table.Observe(of(id(10), beat(1, 17)), from, now); got != Added {
+	if got := g.table.Observe(withID(id(10), beat(1, 17)), from, now); got != Added {
 		t.Errorf("new beat: result %v", got)
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"backhand/gossip/wire"
 )
 
-// sealed returns the beat as one that came sealed.
+// sealed marks the beat as received encrypted.
 func sealed(b *wire.Beat) *wire.Beat {
 	b.Node.Key = 1
 	return b
 }
 
-// Beats are heard a second apart, but for those that say otherwise.
+// Each step advances the clock and then delivers a beat.
 func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 	type step struct {
 		after time.Duration
@@ -26,22 +26,22 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 		steps []step
 		want  string
 	}{
-		"a node that begins to seal": {
+		"node starts encrypting": {
 			[]step{{0, beat(1, 1, "a"), Added}, {second, sealed(beat(1, 2, "a")), Updated}}, "1/2 up a@2",
 		},
-		"in the name of a node that seals": {
+		"unencrypted beat with the ID of an encrypting node": {
 			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, beat(1, 2, "b"), Unsealed}}, "1/1 up a@1",
 		},
-		"with another boot": {
+		"unencrypted beat with another boot": {
 			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, beat(9, 1, "b"), Unsealed}}, "1/1 up a@1",
 		},
-		"a part of the very beat": {
+		"unencrypted part of an encrypted beat": {
 			[]step{{0, sealed(part(1, 1, 1, 2, "a")), Added}, {0, part(1, 1, 2, 2, "b"), Unsealed}}, "1/1 up a@1",
 		},
-		"that it leaves": {
-			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, in(3, beat(1, 2, "a")), Unsealed}}, "1/1 up a@1",
+		"unencrypted leave announcement": {
+			[]step{{0, sealed(beat(1, 1, "a")), Added}, {second, withState(3, beat(1, 2, "a")), Unsealed}}, "1/1 up a@1",
 		},
-		"a node that stops sealing is believed once that is no slip": {
+		"node that stops encrypting is accepted after a delay": {
 			[]step{
 				{0, sealed(beat(1, 1, "a")), Added},
 				{second, beat(1, 2, "a"), Unsealed},
@@ -51,19 +51,19 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 			},
 			"1/5 up a@5",
 		},
-		"a node takes back its name": {
+		"encrypted beat overrides an impersonator": {
 			[]step{
-				{0, in(3, beat(900, 900, "b")), Added}, // by somebody else
+				{0, withState(3, beat(900, 900, "b")), Added}, // from an impersonator
 				{second, sealed(beat(1, 1, "a")), Updated},
 				{second, sealed(beat(1, 2, "a")), Updated},
 				{0, beat(900, 901, "b"), Unsealed},
 			},
 			"1/2 up a@2",
 		},
-		"also of its own boot, with which it was said to leave": {
-			[]step{{0, in(3, beat(1, 900, "b")), Added}, {second, sealed(beat(1, 1, "a")), Updated}}, "1/1 up a@1",
+		"encrypted beat overrides a forged leave of the same boot": {
+			[]step{{0, withState(3, beat(1, 900, "b")), Added}, {second, sealed(beat(1, 1, "a")), Updated}}, "1/1 up a@1",
 		},
-		"what was sealed before cannot be played again after that": {
+		"old encrypted beat cannot be replayed after an impersonation": {
 			[]step{
 				{0, sealed(beat(1, 1, "a")), Added},
 				{10 * second, beat(900, 1, "b"), Updated},
@@ -82,7 +82,7 @@ func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 				}
 			}
 			if got := only(t, table); got != tc.want {
-				t.Errorf("the node is %q, want %q", got, tc.want)
+				t.Errorf("got node %q, want %q", got, tc.want)
 			}
 		})
 	}
@@ -93,18 +93,18 @@ func TestUnencryptedBeatsCannotReviveRemovedNodes(t *testing.T) {
 	table.Observe(sealed(beat(5, 5, "a")), from, start)
 	later := start.Add(Shown)
 	if gone := table.Expire(later); len(gone) != 1 {
-		t.Fatalf("%d are gone, want 1", len(gone))
+		t.Fatalf("%d nodes expired, want 1", len(gone))
 	}
 	for _, s := range []struct {
 		name string
 		beat *wire.Beat
 		want Result
 	}{
-		{"the last beat", sealed(beat(5, 5, "a")), Replay},
-		{"the last beat, opened", beat(5, 5, "a"), Replay},
-		{"somebody without a key", beat(900, 1, "a"), Added},
-		{"the last beat, under that cover", sealed(beat(5, 5, "a")), Replay},
-		{"the node itself", sealed(beat(6, 1, "a")), Updated},
+		{"replay of the last beat", sealed(beat(5, 5, "a")), Replay},
+		{"unencrypted replay of the last beat", beat(5, 5, "a"), Replay},
+		{"sender without a key", beat(900, 1, "a"), Added},
+		{"replay of the last beat after the impersonation", sealed(beat(5, 5, "a")), Replay},
+		{"the real node after a restart", sealed(beat(6, 1, "a")), Updated},
 	} {
 		if got := table.Observe(s.beat, from, later); got != s.want {
 			t.Errorf("%s: %v, want %v", s.name, got, s.want)
@@ -116,7 +116,7 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	other := netip.MustParseAddr("10.58.4.3")
 	for i := range uint64(MaxUnsealed) {
-		if got := table.Observe(of(id(100+i), beat(1, 1, "a")), from, start); got != Added {
+		if got := table.Observe(withID(id(100+i), beat(1, 1, "a")), from, start); got != Added {
 			t.Fatalf("node %d: %v, want Added", i, got)
 		}
 	}
@@ -126,14 +126,14 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 		from netip.Addr
 		want Result
 	}{
-		{"one more", of(id(1), beat(1, 1, "a")), from, Own},
-		{"one more of that address", of(id(9000), beat(1, 1, "a")), from, Full},
-		{"one of those", of(id(100), beat(1, 2, "a")), from, Updated},
-		{"another address", of(id(9001), beat(1, 1, "a")), other, Added},
-		{"with a key", of(id(9002), sealed(beat(1, 1, "a"))), from, Added},
-		{"one of those begins to seal", of(id(101), sealed(beat(1, 2, "a"))), from, Updated},
-		{"which makes room", of(id(9003), beat(1, 1, "a")), from, Added},
-		{"for one", of(id(9004), beat(1, 1, "a")), from, Full},
+		{"own beat", withID(id(1), beat(1, 1, "a")), from, Own},
+		{"new node from the full address", withID(id(9000), beat(1, 1, "a")), from, Full},
+		{"known node", withID(id(100), beat(1, 2, "a")), from, Updated},
+		{"another address", withID(id(9001), beat(1, 1, "a")), other, Added},
+		{"encrypted new node", withID(id(9002), sealed(beat(1, 1, "a"))), from, Added},
+		{"known node starts encrypting", withID(id(101), sealed(beat(1, 2, "a"))), from, Updated},
+		{"new node takes the freed slot", withID(id(9003), beat(1, 1, "a")), from, Added},
+		{"address is full again", withID(id(9004), beat(1, 1, "a")), from, Full},
 	} {
 		b := s.beat
 		if s.want == Own {
@@ -144,7 +144,7 @@ func TestUnencryptedNodesPerAddressAreLimited(t *testing.T) {
 		}
 	}
 	if table.Expire(start.Add(Shown)); len(table.unencryptedByAddr) != 0 {
-		t.Errorf("nobody is listed, and %v are counted", table.unencryptedByAddr)
+		t.Errorf("the table is empty but still has the counts %v", table.unencryptedByAddr)
 	}
 }
 
@@ -155,13 +155,13 @@ func TestScaleInterval(t *testing.T) {
 		nodes, copies int
 		want          time.Duration
 	}{
-		{"a small cluster", time.Second, 100, 0, time.Second},
-		{"as many as there may be at that", time.Second, 2000, 0, time.Second},
-		{"a large one", time.Second, 10000, 0, 5 * time.Second},
-		{"a large one that would be seldom anyway", 10 * time.Second, 10000, 0, 10 * time.Second},
+		{"small cluster", time.Second, 100, 0, time.Second},
+		{"largest cluster at the configured interval", time.Second, 2000, 0, time.Second},
+		{"large cluster", time.Second, 10000, 0, 5 * time.Second},
+		{"large cluster with a long interval", 10 * time.Second, 10000, 0, 10 * time.Second},
 		{"fast beats", 100 * time.Millisecond, 1000, 0, 500 * time.Millisecond},
-		{"each node by itself", time.Second, 300, 299, 299 * time.Second / 256},
-		{"never more seldom than can be announced", time.Second, 16384, 16383, wire.MaxInterval},
+		{"unicast to every node", time.Second, 300, 299, 299 * time.Second / 256},
+		{"capped at MaxInterval", time.Second, 16384, 16383, wire.MaxInterval},
 	} {
 		if got := scaleInterval(tc.interval, tc.nodes, tc.copies); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)

@@ -13,8 +13,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// pushing gives the farms of a beat statistics, by turns: "jobs queue", "".
-func pushing(value float64, b *wire.Beat, names ...string) *wire.Beat {
+// withStats adds statistics to a beat's farms. Each element of names is a space-separated list for
+// one farm, and the lists repeat.
+func withStats(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	for i := range b.Node.Services {
 		for name := range strings.FieldsSeq(names[i%len(names)]) {
 			b.Node.Services[i].Pushed = append(b.Node.Services[i].Pushed, node.Stat{Name: name, Value: value})
@@ -23,7 +24,7 @@ func pushing(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	return b
 }
 
-// pushedOf returns those of the one node of the table, as "farm name=value …".
+// pushedOf returns the statistics of the table's only node as "farm name=value …".
 func pushedOf(t *testing.T, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -47,15 +48,15 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 		want  string
 	}{
 		{"none", []*wire.Beat{beat(1, 1, "a")}, "a"},
-		{"of each farm its own", []*wire.Beat{pushing(1, beat(1, 1, "a", "b", "c"), "jobs queue", "", "jobs")}, "a jobs=1 queue=1 b c jobs=1"},
-		{"they change", []*wire.Beat{pushing(1, beat(1, 1, "a"), "jobs"), pushing(2, beat(1, 2, "a"), "jobs")}, "a jobs=2"},
-		{"they are taken away", []*wire.Beat{pushing(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "a")}, "a"},
-		{"a replay changes nothing", []*wire.Beat{pushing(2, beat(1, 2, "a"), "jobs"), pushing(1, beat(1, 1, "a"), "jobs")}, "a jobs=2"},
-		{"a part that is missing leaves those of the beat before", []*wire.Beat{
-			pushing(1, part(1, 1, 1, 2, "a"), "jobs"), pushing(1, part(1, 1, 2, 2, "b"), "jobs"), pushing(2, part(1, 2, 2, 2, "b"), "jobs"),
+		{"separate per farm", []*wire.Beat{withStats(1, beat(1, 1, "a", "b", "c"), "jobs queue", "", "jobs")}, "a jobs=1 queue=1 b c jobs=1"},
+		{"updated", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), withStats(2, beat(1, 2, "a"), "jobs")}, "a jobs=2"},
+		{"removed", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "a")}, "a"},
+		{"a replay changes nothing", []*wire.Beat{withStats(2, beat(1, 2, "a"), "jobs"), withStats(1, beat(1, 1, "a"), "jobs")}, "a jobs=2"},
+		{"a lost part keeps the previous values", []*wire.Beat{
+			withStats(1, part(1, 1, 1, 2, "a"), "jobs"), withStats(1, part(1, 1, 2, 2, "b"), "jobs"), withStats(2, part(1, 2, 2, 2, "b"), "jobs"),
 		}, "a jobs=1 b jobs=2"},
-		{"a new start has none of the old", []*wire.Beat{pushing(1, beat(1, 1, "a"), "jobs"), beat(2, 1, "a")}, "a"},
-		{"a farm that comes back has none of old", []*wire.Beat{pushing(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "b"), beat(1, 3, "a")}, "a"},
+		{"a restart clears them", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(2, 1, "a")}, "a"},
+		{"a farm that returns has no old values", []*wire.Beat{withStats(1, beat(1, 1, "a"), "jobs"), beat(1, 2, "b"), beat(1, 3, "a")}, "a"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			table := NewTable(selfID, selfBoot)
@@ -69,10 +70,10 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 	}
 }
 
-// The parser uses the memory of a beat again, and what was published is read by anybody.
+// The parser reuses a beat's memory, while any goroutine may read a published node.
 func TestPublishedStatisticsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	b := pushing(1, beat(1, 1, "a", "b"), "jobs queue")
+	b := withStats(1, beat(1, 1, "a", "b"), "jobs queue")
 	table.Observe(b, from, start)
 	before := table.AppendNodes(nil)[0]
 	var want [][]node.Stat
@@ -89,12 +90,12 @@ func TestPublishedStatisticsNeverChange(t *testing.T) {
 	}
 	b.Node.Services[0].Pushed[1].Value = 9
 	b.Node.Services[1].Pushed = b.Node.Services[1].Pushed[:0]
-	unchanged("with the beat's memory")
+	unchanged("after modifying the beat")
 	b.Node.Sequence = 2
 	table.Observe(b, from, start)
 	unchanged("after the next beat")
 	if got := pushedOf(t, table); got != "a jobs=1 queue=9 b" {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want the values of the second beat", got)
 	}
 	b.Node.Sequence = 3
 	if got := testing.AllocsPerRun(100, func() {
@@ -105,7 +106,7 @@ func TestPublishedStatisticsNeverChange(t *testing.T) {
 	}
 }
 
-// Two nodes by turns through one parser, as they come in.
+// The beats of two nodes alternate through one parser.
 func TestStatisticsOfNodesDoNotMix(t *testing.T) {
 	table, parser := NewTable(selfID, selfBoot), wire.NewParser(wire.HashCluster("web"))
 	var heard wire.Beat
@@ -137,11 +138,11 @@ func TestStatisticsOfNodesDoNotMix(t *testing.T) {
 
 func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 	keys, _ := sealedBeats(t, 1, 1)
-	g := receiving(t, keys)
+	g := newReceivingGossiper(t, keys)
 	r := receiver{g: g, parser: wire.NewParser(g.cluster)}
 	var beats [][]byte
 	for s := range uint64(150) {
-		b := pushing(3, beat(1, s+1, "a", "b"), "jobs queue.length temperature")
+		b := withStats(3, beat(1, s+1, "a", "b"), "jobs queue.length temperature")
 		n := &b.Node
 		n.Addr, n.VersionMin, n.VersionMax = lanAddr(2), 1, 1
 		parts, err := wire.Append(nil, n, wire.HashCluster("web"), keys)
@@ -157,15 +158,15 @@ func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations for a beat, want none", n)
 	}
 	if dropped := g.Counters().Dropped; dropped != [Reasons]uint64{} {
-		t.Errorf("%v were dropped", dropped)
+		t.Errorf("got drops %v, want none", dropped)
 	}
 	if got := pushedOf(t, g.table); got != "a jobs=3 queue.length=3 temperature=3 b jobs=3 queue.length=3 temperature=3" {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want three statistics per farm", got)
 	}
 }
 
-// with gives a beat labels: "rack=r1 gpu=".
-func with(labels string, b *wire.Beat) *wire.Beat {
+// withLabels adds labels to a beat, given as "rack=r1 gpu=".
+func withLabels(labels string, b *wire.Beat) *wire.Beat {
 	for l := range strings.FieldsSeq(labels) {
 		key, value, _ := strings.Cut(l, "=")
 		b.Node.Labels = append(b.Node.Labels, node.Label{Key: key, Value: value})
@@ -173,7 +174,7 @@ func with(labels string, b *wire.Beat) *wire.Beat {
 	return b
 }
 
-// labelsOf returns those of the one node of the table, as with takes them.
+// labelsOf returns the labels of the table's only node in the format of withLabels.
 func labelsOf(t *testing.T, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -193,19 +194,19 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 		beats []*wire.Beat
 		want  string
 	}{
-		{"a node that has none", []*wire.Beat{beat(1, 1)}, ""},
-		{"a node that has two", []*wire.Beat{with("gpu= rack=r1", beat(1, 1))}, "gpu= rack=r1"},
-		{"they change", []*wire.Beat{with("rack=r1", beat(1, 1)), with("rack=r2", beat(1, 2))}, "rack=r2"},
-		{"they are taken away", []*wire.Beat{with("rack=r1", beat(1, 1)), beat(1, 2)}, ""},
-		{"a replay brings none back", []*wire.Beat{beat(1, 2), with("rack=r1", beat(1, 1))}, ""},
-		{"the first part comes last", []*wire.Beat{part(1, 1, 2, 2, "b"), with("rack=r1", part(1, 1, 1, 2, "a"))}, "rack=r1"},
-		{"a part without them takes none away", []*wire.Beat{
-			with("rack=r1", part(1, 1, 1, 2, "a")), part(1, 1, 2, 2, "b"), part(1, 2, 2, 2, "b"),
+		{"no labels", []*wire.Beat{beat(1, 1)}, ""},
+		{"two labels", []*wire.Beat{withLabels("gpu= rack=r1", beat(1, 1))}, "gpu= rack=r1"},
+		{"updated", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), withLabels("rack=r2", beat(1, 2))}, "rack=r2"},
+		{"removed", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), beat(1, 2)}, ""},
+		{"a replay does not restore them", []*wire.Beat{beat(1, 2), withLabels("rack=r1", beat(1, 1))}, ""},
+		{"first part arrives last", []*wire.Beat{part(1, 1, 2, 2, "b"), withLabels("rack=r1", part(1, 1, 1, 2, "a"))}, "rack=r1"},
+		{"later parts do not remove them", []*wire.Beat{
+			withLabels("rack=r1", part(1, 1, 1, 2, "a")), part(1, 1, 2, 2, "b"), part(1, 2, 2, 2, "b"),
 		}, "rack=r1"},
-		{"the first part of the next beat does", []*wire.Beat{
-			with("rack=r1", part(1, 1, 1, 2, "a")), part(1, 2, 2, 2, "b"), part(1, 2, 1, 2, "a"),
+		{"first part of the next beat removes them", []*wire.Beat{
+			withLabels("rack=r1", part(1, 1, 1, 2, "a")), part(1, 2, 2, 2, "b"), part(1, 2, 1, 2, "a"),
 		}, ""},
-		{"a new start has none of the old", []*wire.Beat{with("rack=r1", beat(1, 1)), part(2, 1, 2, 2, "b")}, ""},
+		{"a restart clears them", []*wire.Beat{withLabels("rack=r1", beat(1, 1)), part(2, 1, 2, 2, "b")}, ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			table := NewTable(selfID, selfBoot)
@@ -219,16 +220,16 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 	}
 }
 
-// The parser uses the memory of a beat again, and what was published is read by anybody.
+// The parser reuses a beat's memory, while any goroutine may read a published node.
 func TestPublishedLabelsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	b := with("gpu= rack=r1", beat(1, 1))
+	b := withLabels("gpu= rack=r1", beat(1, 1))
 	table.Observe(b, from, start)
 	before := table.AppendNodes(nil)[0]
 	want := slices.Clone(before.Labels)
 	b.Node.Labels[1].Value = "r9"
 	if !slices.Equal(before.Labels, want) {
-		t.Fatalf("%v with the beat's memory, want %v", before.Labels, want)
+		t.Fatalf("got %v after modifying the beat, want %v", before.Labels, want)
 	}
 	b.Node.Sequence = 2
 	table.Observe(b, from, start)
@@ -236,7 +237,7 @@ func TestPublishedLabelsNeverChange(t *testing.T) {
 		t.Errorf("%v after the next beat, want %v", before.Labels, want)
 	}
 	if got := labelsOf(t, table); got != "gpu= rack=r9" {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want the labels of the second beat", got)
 	}
 	b.Node.Sequence = 3
 	if got := testing.AllocsPerRun(100, func() {
@@ -274,7 +275,8 @@ func TestAccessDigestsLastUntilAWholeBeatHasNone(t *testing.T) {
 	}
 }
 
-// withClients adds traffic of those farms to a beat: as many requests as its sequence says.
+// withClients adds traffic for the given farms to a beat. The request count is the beat's sequence
+// number.
 func withClients(b *wire.Beat, farms ...string) *wire.Beat {
 	b.Node.Counts = true
 	for _, f := range farms {
@@ -288,33 +290,33 @@ func TestTrafficOverParts(t *testing.T) {
 	check := func(what string, b *wire.Beat, want string) {
 		t.Helper()
 		table.Observe(b, from, start)
-		clear(b.Node.Traffic) // the parser uses it again
+		clear(b.Node.Traffic) // the parser reuses it
 		var got []string
 		for _, f := range table.AppendNodes(nil)[0].Traffic {
 			got = append(got, fmt.Sprint(f.Farm, f.Requests))
 		}
 		if strings.Join(got, " ") != want || table.trafficCount != len(got) {
-			t.Errorf("%s: %v, of which %d are counted; want %s", what, got, table.trafficCount, want)
+			t.Errorf("%s: got %v with trafficCount %d, want %s", what, got, table.trafficCount, want)
 		}
 	}
-	check("a part", withClients(part(1, 1, 1, 2), "a"), "a1")
+	check("first part", withClients(part(1, 1, 1, 2), "a"), "a1")
 	check("parts add up", withClients(part(1, 1, 2, 2), "b"), "a1 b1")
 	for seq := uint64(2); seq <= 7; seq++ {
-		check("what a lost part had stays", withClients(part(1, seq, 1, 2), "a"), fmt.Sprintf("a%d b1", seq))
+		check("traffic of a lost part is kept", withClients(part(1, seq, 1, 2), "a"), fmt.Sprintf("a%d b1", seq))
 	}
-	check("but not for ever", withClients(part(1, 8, 1, 2), "a"), "a8")
-	check("what a whole beat has not is gone", withClients(beat(1, 9), "c"), "c9")
+	check("traffic of a lost part expires", withClients(part(1, 8, 1, 2), "a"), "a8")
+	check("a complete beat replaces all traffic", withClients(beat(1, 9), "c"), "c9")
 	table.maxServices = 2
-	check("there is a bound", withClients(beat(1, 10), "c", "d", "e"), "c10 d10")
+	check("entries are limited", withClients(beat(1, 10), "c", "d", "e"), "c10 d10")
 	if table.Expire(start.Add(2 * Shown)); table.trafficCount != 0 {
-		t.Errorf("%d are counted of nobody", table.trafficCount)
+		t.Errorf("trafficCount = %d after all nodes expired, want 0", table.trafficCount)
 	}
 }
 
 func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(FocusFrom + 3) {
-		b := of(id(2+i), beat(1, 2))
+		b := withID(id(2+i), beat(1, 2))
 		if b.Node.Key = 1; i >= 3 {
 			withClients(b, "web")
 		}
@@ -322,6 +324,6 @@ func TestTrafficOutOfFocusIsAggregated(t *testing.T) {
 	}
 	_, o := table.Survey(start, Focus{})
 	if o.Counted != FocusFrom || o.Uncounted != 3 || o.Traffic["web"].Requests != 2*FocusFrom {
-		t.Errorf("%d counted, %d not, %v requests a second", o.Counted, o.Uncounted, o.Traffic["web"].Requests)
+		t.Errorf("got %d counted, %d uncounted, %v requests per second; want FocusFrom, 3, 2*FocusFrom", o.Counted, o.Uncounted, o.Traffic["web"].Requests)
 	}
 }

@@ -32,7 +32,8 @@ func id(n uint64) (id node.ID) {
 	return id
 }
 
-// part returns part k of n of a beat by node 2, with those farms; each farm's Served is the sequence.
+// part returns part k of n of a beat from node 2 with the given farms. Each farm's Served is the
+// sequence number.
 func part(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
 	b := &wire.Beat{Part: k, Parts: n, Node: node.Node{
 		ID: id(2), Boot: boot, Sequence: sequence, Name: "two", State: node.Up, Interval: time.Second,
@@ -47,17 +48,17 @@ func beat(boot, sequence uint64, farms ...string) *wire.Beat {
 	return part(boot, sequence, 1, 1, farms...)
 }
 
-func in(state node.State, b *wire.Beat) *wire.Beat {
+func withState(state node.State, b *wire.Beat) *wire.Beat {
 	b.Node.State = state
 	return b
 }
 
-func of(who node.ID, b *wire.Beat) *wire.Beat {
-	b.Node.ID = who
+func withID(nodeID node.ID, b *wire.Beat) *wire.Beat {
+	b.Node.ID = nodeID
 	return b
 }
 
-// only returns the one node of the table, as "boot/sequence state farm@sequence …".
+// only describes the table's only node as "boot/sequence state farm@sequence …".
 func only(t testing.TB, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -81,22 +82,22 @@ func TestObserve(t *testing.T) {
 		steps []step
 		want  string
 	}{
-		"the newer is taken": {[]step{{beat(1, 1, "a"), Added}, {beat(1, 2, "a"), Updated}}, "1/2 up a@2"},
-		"the same is not":    {[]step{{beat(1, 1, "a"), Added}, {beat(1, 1, "a"), Replay}}, "1/1 up a@1"},
-		"the older is not":   {[]step{{beat(1, 2, "a"), Added}, {beat(1, 1, "b"), Replay}}, "1/2 up a@2"},
-		"a new start begins at one again": {
+		"newer beat is accepted": {[]step{{beat(1, 1, "a"), Added}, {beat(1, 2, "a"), Updated}}, "1/2 up a@2"},
+		"duplicate is a replay":  {[]step{{beat(1, 1, "a"), Added}, {beat(1, 1, "a"), Replay}}, "1/1 up a@1"},
+		"older beat is a replay": {[]step{{beat(1, 2, "a"), Added}, {beat(1, 1, "b"), Replay}}, "1/2 up a@2"},
+		"a restart resets the sequence": {
 			[]step{{beat(1, 900, "a", "b"), Added}, {beat(2, 1, "a"), Updated}, {beat(1, 901, "b"), Replay}}, "2/1 up a@1",
 		},
-		"a farm that is no longer told of goes": {[]step{{beat(1, 1, "a", "b"), Added}, {beat(1, 2, "b"), Updated}}, "1/2 up b@2"},
-		"parts add up in the order of the file": {
+		"a farm that is no longer announced is removed": {[]step{{beat(1, 1, "a", "b"), Added}, {beat(1, 2, "b"), Updated}}, "1/2 up b@2"},
+		"parts are merged in part order": {
 			[]step{{part(1, 1, 2, 2, "c", "d"), Added}, {part(1, 1, 1, 2, "a", "b"), Updated}}, "1/1 up a@1 b@1 c@1 d@1",
 		},
-		"a part twice": {[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 1, 2, "a"), Replay}}, "1/1 up a@1"},
-		"farms of a part that is lost stay": {
+		"duplicate part": {[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 1, 2, "a"), Replay}}, "1/1 up a@1"},
+		"farms of a lost part are kept": {
 			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 2, 2, "b"), Updated}, {part(1, 2, 1, 2, "a"), Updated}},
 			"1/2 up a@2 b@1",
 		},
-		"until a sequence is whole": {
+		"a complete sequence replaces the farms": {
 			[]step{
 				{part(1, 1, 1, 2, "a"), Added},
 				{part(1, 1, 2, 2, "b"), Updated},
@@ -110,25 +111,25 @@ func TestObserve(t *testing.T) {
 			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 2, 1, 2, "a"), Updated}, {part(1, 1, 2, 2, "b"), Replay}},
 			"1/2 up a@2",
 		},
-		"farms of the start before are not kept": {
+		"farms of the previous boot are not kept": {
 			[]step{{beat(1, 1, "a", "b"), Added}, {part(2, 1, 1, 2, "a"), Updated}}, "2/1 up a@1",
 		},
-		"parts that do not agree how many they are": {
+		"parts disagree on their count": {
 			[]step{{part(1, 1, 1, 3, "a"), Added}, {part(1, 1, 2, 2, "b"), Malformed}}, "1/1 up a@1",
 		},
 		"a farm in two parts": {
 			[]step{{part(1, 1, 1, 2, "a"), Added}, {part(1, 1, 2, 2, "b", "a"), Malformed}}, "1/1 up a@1",
 		},
-		"who leaves has left": {
-			[]step{{in(node.Leaving, beat(1, 5)), Added}, {in(node.Up, beat(1, 6)), Updated}}, "1/6 leaving",
+		"leaving is final within a boot": {
+			[]step{{withState(node.Leaving, beat(1, 5)), Added}, {withState(node.Up, beat(1, 6)), Updated}}, "1/6 leaving",
 		},
-		"until the next start": {
-			[]step{{in(node.Leaving, beat(1, 5)), Added}, {in(node.Up, beat(2, 1)), Updated}}, "2/1 up",
+		"a restart ends leaving": {
+			[]step{{withState(node.Leaving, beat(1, 5)), Added}, {withState(node.Up, beat(2, 1)), Updated}}, "2/1 up",
 		},
-		"draining is taken back": {
-			[]step{{in(node.Draining, beat(1, 5)), Added}, {in(node.Up, beat(1, 6)), Updated}}, "1/6 up",
+		"draining can end": {
+			[]step{{withState(node.Draining, beat(1, 5)), Added}, {withState(node.Up, beat(1, 6)), Updated}}, "1/6 up",
 		},
-		"a farm of which the part is always lost goes": {
+		"a farm whose part is always lost expires": {
 			[]step{
 				{part(1, 1, 1, 2, "a"), Added},
 				{part(1, 1, 2, 2, "b"), Updated},
@@ -142,11 +143,11 @@ func TestObserve(t *testing.T) {
 			},
 			"1/8 up a@8",
 		},
-		"our own are not listed": {
-			[]step{{of(selfID, beat(selfBoot, 1)), Own}, {beat(1, 1), Added}}, "1/1 up",
+		"own beats are not listed": {
+			[]step{{withID(selfID, beat(selfBoot, 1)), Own}, {beat(1, 1), Added}}, "1/1 up",
 		},
-		"nor is a clone of ours, be it younger or older": {
-			[]step{{of(selfID, beat(selfBoot+1, 1)), Clone}, {of(selfID, beat(selfBoot-1, 9)), Clone}, {beat(1, 1), Added}}, "1/1 up",
+		"clones are not listed, whatever their boot": {
+			[]step{{withID(selfID, beat(selfBoot+1, 1)), Clone}, {withID(selfID, beat(selfBoot-1, 9)), Clone}, {beat(1, 1), Added}}, "1/1 up",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -175,14 +176,14 @@ func TestTooManyFarms(t *testing.T) {
 	if got := table.Observe(part(1, 1, 2, 2, names("b", 25)...), from, start); got != Malformed {
 		t.Errorf("65 farms in two parts: result %d, want Malformed", got)
 	}
-	// Sequences that are never whole do not pile up farms either.
+	// Incomplete sequences must not accumulate farms either.
 	for s := range uint64(100) {
 		if got := table.Observe(part(1, 2+s, 1, 2, names(fmt.Sprintf("%d-", s), 40)...), from, start); got != Updated {
-			t.Fatalf("result %d", got)
+			t.Fatalf("got result %d, want Updated", got)
 		}
 		n := table.AppendNodes(nil)[0]
 		if len(n.Services) > node.MaxFarms || table.serviceCount != len(n.Services) {
-			t.Fatalf("%d farms, counted as %d", len(n.Services), table.serviceCount)
+			t.Fatalf("got %d farms and serviceCount %d, want equal and at most MaxFarms", len(n.Services), table.serviceCount)
 		}
 		fresh := 0
 		for _, v := range n.Services {
@@ -191,7 +192,7 @@ func TestTooManyFarms(t *testing.T) {
 			}
 		}
 		if fresh != 40 {
-			t.Fatalf("%d of the 40 farms told of last", fresh)
+			t.Fatalf("got %d of the 40 most recently announced farms", fresh)
 		}
 	}
 }
@@ -205,18 +206,18 @@ func TestAge(t *testing.T) {
 	second.Node.SampleAge = 20 * time.Millisecond
 	age := func(at time.Duration) time.Duration { return table.AppendNodes(nil)[0].Age(start.Add(at)) }
 	if got := age(time.Second); got != 1010*time.Millisecond {
-		t.Errorf("age %v, want the second that passed and 10 ms", got)
+		t.Errorf("got age %v, want 1.01s", got)
 	}
 	table.Observe(second, from, start.Add(2*time.Second))
 	if got := age(2 * time.Second); got != 20*time.Millisecond {
-		t.Errorf("after the first part of the next: age %v, want 20ms", got)
+		t.Errorf("after a part of the next beat: got age %v, want 20ms", got)
 	}
 	table.Observe(part(1, 2, 1, 2), from, start.Add(5*time.Second))
 	if got := age(5 * time.Second); got != 3020*time.Millisecond {
-		t.Errorf("a late part makes nobody younger: age %v, want 3.02s", got)
+		t.Errorf("after a late part of the same beat: got age %v, want 3.02s", got)
 	}
 	if got := table.AppendNodes(nil)[0].From; got != from {
-		t.Errorf("from %v", got)
+		t.Errorf("got From %v, want %v", got, from)
 	}
 }
 
@@ -226,42 +227,42 @@ func TestClockSetBack(t *testing.T) {
 	back := start.Add(-3 * time.Hour)
 	age := func(at time.Time) time.Duration { return table.AppendNodes(nil)[0].Age(at) }
 	if gone := table.Expire(back); len(gone) != 0 {
-		t.Fatalf("gone: %v", gone)
+		t.Fatalf("expired %v, want none", gone)
 	}
 	if got := age(back); got != 0 {
 		t.Errorf("age %v, want 0", got)
 	}
 	if got := age(back.Add(10 * time.Second)); got != 10*time.Second {
-		t.Errorf("10s later the silent node is %v old", got)
+		t.Errorf("10s later: got age %v, want 10s", got)
 	}
 	if got := table.Observe(beat(1, 2), from, back.Add(11*time.Second)); got != Updated {
-		t.Errorf("result %d, want Updated: the order of beats has nothing to do with clocks", got)
+		t.Errorf("got result %d, want Updated regardless of the clock", got)
 	}
 	table.Observe(beat(1, 3), from, back)
 	if got := age(back.Add(-time.Hour)); got < 0 {
-		t.Errorf("age %v", got)
+		t.Errorf("got negative age %v", got)
 	}
 }
 
 func TestExpire(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(beat(7, 5, "a"), from, start)
-	table.Observe(of(id(3), in(node.Leaving, beat(7, 9))), from, start.Add(time.Minute))
+	table.Observe(withID(id(3), withState(node.Leaving, beat(7, 9))), from, start.Add(time.Minute))
 	ids := func(gone []node.ID) string { return fmt.Sprint(gone) }
 	if gone := table.Expire(start.Add(Shown - 1)); len(gone) != 0 || table.Len() != 2 {
-		t.Fatalf("too early: %v", gone)
+		t.Fatalf("expired too early: %v", gone)
 	}
 	if got := ids(table.Expire(start.Add(Shown))); got != ids([]node.ID{id(2)}) {
-		t.Errorf("gone %s, want the silent one", got)
+		t.Errorf("expired %s, want the silent node", got)
 	}
 	if got := ids(table.Expire(start.Add(Shown + time.Minute))); got != ids([]node.ID{id(3)}) {
-		t.Errorf("gone %s, want the one that left", got)
+		t.Errorf("expired %s, want the node that left", got)
 	}
 	if table.serviceCount != 0 {
-		t.Errorf("%d farms of nobody", table.serviceCount)
+		t.Errorf("serviceCount = %d after all nodes expired, want 0", table.serviceCount)
 	}
 	later := start.Add(2 * Shown)
-	for _, old := range []*wire.Beat{beat(7, 5), beat(7, 4), beat(6, 99), of(id(3), beat(7, 9))} {
+	for _, old := range []*wire.Beat{beat(7, 5), beat(7, 4), beat(6, 99), withID(id(3), beat(7, 9))} {
 		if got := table.Observe(old, from, later); got != Replay {
 			t.Errorf("an old beat (%d, %d) has result %d, want Replay", old.Node.Boot, old.Node.Sequence, got)
 		}
@@ -274,63 +275,63 @@ func TestExpire(t *testing.T) {
 	}
 }
 
-func small(nodes int) *Table {
+func smallTable(nodes int) *Table {
 	t := NewTable(selfID, selfBoot)
 	t.maxNodes = nodes
 	return t
 }
 
 func TestFullTableKeepsLiveNodes(t *testing.T) {
-	table := small(3)
+	table := smallTable(3)
 	for i := range uint64(3) {
-		table.Observe(of(id(10+i), beat(1, 1)), from, start)
+		table.Observe(withID(id(10+i), beat(1, 1)), from, start)
 	}
 	for i := range uint64(1000) {
-		if got := table.Observe(of(id(100+i), beat(1, 1)), from, start.Add(30*time.Second)); got != Full {
+		if got := table.Observe(withID(id(100+i), beat(1, 1)), from, start.Add(30*time.Second)); got != Full {
 			t.Fatalf("result %d, want Full", got)
 		}
 	}
 	now := start.Add(minEvictionAge)
-	table.Observe(of(id(10), beat(1, 2)), from, now)
-	if got := table.Observe(of(id(100), beat(1, 1)), from, now); got != Added {
-		t.Errorf("two have been silent for a minute: result %d, want Added", got)
+	table.Observe(withID(id(10), beat(1, 2)), from, now)
+	if got := table.Observe(withID(id(100), beat(1, 1)), from, now); got != Added {
+		t.Errorf("after two nodes were silent for a minute: got result %d, want Added", got)
 	}
 	if table.Len() != 2 || table.nodes[id(10)] == nil {
-		t.Errorf("%d nodes, want the one that lives and the new one", table.Len())
+		t.Errorf("got %d nodes, want the live one and the new one", table.Len())
 	}
-	if got := table.Observe(of(id(11), beat(1, 1)), from, now); got != Replay {
-		t.Errorf("who made room is not forgotten: result %d, want Replay", got)
+	if got := table.Observe(withID(id(11), beat(1, 1)), from, now); got != Replay {
+		t.Errorf("old beat of an evicted node: got result %d, want Replay", got)
 	}
 }
 
 func TestSlowNodesAreNotEvicted(t *testing.T) {
-	table := small(1)
+	table := smallTable(1)
 	slow := beat(1, 1)
 	slow.Node.Interval = time.Minute
 	table.Observe(slow, from, start)
-	if got := table.Observe(of(id(3), beat(1, 1)), from, start.Add(5*time.Minute)); got != Full {
+	if got := table.Observe(withID(id(3), beat(1, 1)), from, start.Add(5*time.Minute)); got != Full {
 		t.Errorf("result %d, want Full", got)
 	}
-	if got := table.Observe(of(id(3), beat(1, 1)), from, start.Add(6*time.Minute)); got != Added {
+	if got := table.Observe(withID(id(3), beat(1, 1)), from, start.Add(6*time.Minute)); got != Added {
 		t.Errorf("result %d, want Added", got)
 	}
 }
 
 func TestFloodIsBounded(t *testing.T) {
 	for _, services := range []int{120, 1000} {
-		t.Run(fmt.Sprintf("room for %d farms", services), func(t *testing.T) { flood(t, services) })
+		t.Run(fmt.Sprintf("limit of %d farms", services), func(t *testing.T) { flood(t, services) })
 	}
 }
 
 func flood(t *testing.T, services int) {
-	table := small(50)
+	table := smallTable(50)
 	table.maxServices = services
 	rng := rand.New(rand.NewPCG(1, 2))
 	now := start
 	for i := range uint64(20_000) {
 		now = now.Add(time.Duration(rng.IntN(200)) * time.Millisecond)
-		who := id(10 + rng.Uint64N(500))
-		table.Observe(of(who, beat(1, i, fmt.Sprint("farm", rng.IntN(9)), "x", "y")), from, now)
+		nodeID := id(10 + rng.Uint64N(500))
+		table.Observe(withID(nodeID, beat(1, i, fmt.Sprint("farm", rng.IntN(9)), "x", "y")), from, now)
 		if i%1000 == 0 {
 			table.Expire(now)
 		}
@@ -340,29 +341,29 @@ func flood(t *testing.T, services int) {
 		}
 		switch {
 		case len(table.nodes) > 50, len(table.tombstones) > 50, len(table.tombstoneRing) > 50:
-			t.Fatalf("%d nodes, %d gone, %d in the ring", len(table.nodes), len(table.tombstones), len(table.tombstoneRing))
+			t.Fatalf("got %d nodes, %d tombstones, %d ring entries; want at most 50 each", len(table.nodes), len(table.tombstones), len(table.tombstoneRing))
 		case farms != table.serviceCount, farms > services:
-			t.Fatalf("%d farms, counted as %d", farms, table.serviceCount)
+			t.Fatalf("got %d farms and serviceCount %d, want equal and within the limit", farms, table.serviceCount)
 		}
 	}
 	if len(table.tombstones) == 0 {
-		t.Error("nobody went: the test is too tame")
+		t.Error("no node was evicted, so the test proves nothing")
 	}
 }
 
 func TestOldestTombstoneIsDroppedFirst(t *testing.T) {
-	table := small(2)
+	table := smallTable(2)
 	now := start
-	live := func(n, sequence uint64) Result { return table.Observe(of(id(n), beat(1, sequence)), from, now) }
+	live := func(n, sequence uint64) Result { return table.Observe(withID(id(n), beat(1, sequence)), from, now) }
 	die := func() { now = now.Add(2 * Shown); table.Expire(now) }
 	live(2, 1)
 	die()
 	live(3, 1)
 	die()
-	live(2, 2) // back, and gone again: now it went last
+	live(2, 2) // returns and expires again, so its tombstone is now the newest
 	die()
 	live(4, 1)
-	die() // makes room for itself by forgetting 3
+	die() // its tombstone replaces that of node 3
 	for n, want := range map[uint64]Result{2: Replay, 3: Added, 4: Replay} {
 		if got := live(n, 1); got != want {
 			t.Errorf("node %d: result %d, want %d", n, got, want)
@@ -376,7 +377,7 @@ func TestNodesNeverChange(t *testing.T) {
 	table.Observe(b, from, start)
 	first := table.AppendNodes(nil)
 	if again := table.AppendNodes(nil); again[0] != first[0] {
-		t.Error("nothing happened, and yet there is another copy")
+		t.Error("an unchanged node was copied again")
 	}
 	before := *first[0]
 	before.Services = slices.Clone(before.Services)
@@ -386,7 +387,7 @@ func TestNodesNeverChange(t *testing.T) {
 	table.Observe(beat(2, 1, "c", "d"), from, start.Add(2*time.Second))
 	table.Expire(start.Add(-time.Hour))
 	if diff := cmp.Diff(before, *first[0], cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})); diff != "" {
-		t.Errorf("a node that was given out changed:\n%s", diff)
+		t.Errorf("a node that was returned earlier was modified:\n%s", diff)
 	}
 }
 
@@ -397,14 +398,14 @@ func TestObserveAllocatesNothingForKnownNodes(t *testing.T) {
 	if got := testing.AllocsPerRun(100, func() {
 		b.Node.Sequence++
 		if r := table.Observe(b, from, start); r != Updated {
-			t.Fatalf("result %d", r)
+			t.Fatalf("got result %d, want Updated", r)
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations a beat, want 0", got)
+		t.Errorf("got %v allocations per beat, want 0", got)
 	}
 }
 
-// Whatever the order in which beats come, and however often each: once all have come, the table says the same.
+// Once all beats have arrived, the table is the same regardless of their order and of duplicates.
 func TestOrderDoesNotMatter(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		beats := drawHistory(rt)
@@ -423,7 +424,8 @@ func TestOrderDoesNotMatter(t *testing.T) {
 	})
 }
 
-// drawHistory returns what up to three nodes sent: whole sequences in parts, over several starts, leaving at the end of one.
+// drawHistory returns the beats of up to three nodes: complete multi-part sequences over several
+// boots, some of which end by leaving.
 func drawHistory(rt *rapid.T) (beats []*wire.Beat) {
 	names := []string{"a", "b", "c", "d", "e", "f"}
 	for n := range rapid.Uint64Range(1, 3).Draw(rt, "nodes") {
@@ -434,7 +436,7 @@ func drawHistory(rt *rapid.T) (beats []*wire.Beat) {
 				farms := rapid.Permutation(names).Draw(rt, "farms")
 				parts := rapid.Uint8Range(1, 3).Draw(rt, "parts")
 				for k := uint8(1); k <= parts; k++ {
-					b := of(id(2+n), part(boot, sequence, k, parts, farms[2*(k-1):2*k]...))
+					b := withID(id(2+n), part(boot, sequence, k, parts, farms[2*(k-1):2*k]...))
 					if sequence >= leaves {
 						b.Node.State = node.Leaving
 					}
@@ -454,29 +456,29 @@ func byID(table *Table) map[node.ID]*node.Node {
 	return m
 }
 
-// A burst of beats of made-up nodes would cost each look at the table for an hour. Those that were silent before stay: the
-// page shows who is dead.
+// Without a limit, a burst of forged nodes would slow every table scan for an hour. Nodes that were
+// silent before the burst stay listed, so that the status page still shows them as dead.
 func TestSilentNodesAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
-	table.Observe(of(id(7), beat(7, 1)), from, start)
+	table.Observe(withID(id(7), beat(7, 1)), from, start)
 	burst := start.Add(time.Second)
 	for n := range uint64(3000) {
-		table.Observe(of(id(1000+n), sealed(beat(7, 1))), from, burst.Add(time.Duration(n)*time.Microsecond))
+		table.Observe(withID(id(1000+n), sealed(beat(7, 1))), from, burst.Add(time.Duration(n)*time.Microsecond))
 	}
 	if table.Expire(burst.Add(minEvictionAge - 1)); table.Len() != 3001 {
-		t.Errorf("%d nodes, want all: they may be alive", table.Len())
+		t.Errorf("got %d nodes, want all 3001 because they may be alive", table.Len())
 	}
 	after := burst.Add(minEvictionAge + time.Second)
-	table.Observe(of(id(8), beat(7, 1)), from, after)
+	table.Observe(withID(id(8), beat(7, 1)), from, after)
 	table.Expire(after)
 	listed := map[node.ID]bool{}
 	for _, n := range table.AppendNodes(nil) {
 		listed[n.ID] = true
 	}
 	if !listed[id(7)] || !listed[id(8)] {
-		t.Errorf("the dead of before is listed: %v; the living: %v", listed[id(7)], listed[id(8)])
+		t.Errorf("earlier dead node listed: %v, live node listed: %v; want both", listed[id(7)], listed[id(8)])
 	}
 	if len(listed) != ShownMost+1 {
-		t.Errorf("%d nodes, want %d and the living one", len(listed), ShownMost)
+		t.Errorf("got %d nodes, want %d plus the live one", len(listed), ShownMost)
 	}
 }

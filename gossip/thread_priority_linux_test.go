@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// hurried returns the threads of this process that the kernel prefers.
-func hurried(t *testing.T) map[int]bool {
+// highPriorityThreads returns the IDs of this process's threads that have a negative nice value.
+func highPriorityThreads(t *testing.T) map[int]bool {
 	t.Helper()
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -26,7 +26,7 @@ func hurried(t *testing.T) map[int]bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The system call returns 20 less the niceness.
+		// The system call returns 20 minus the nice value.
 		if p, err := unix.Getpriority(unix.PRIO_PROCESS, tid); err == nil && 20-p < 0 {
 			all[tid] = true
 		}
@@ -34,14 +34,14 @@ func hurried(t *testing.T) map[int]bool {
 	return all
 }
 
-// The announcer has a thread that goes before all others, and nobody else gets that thread when it has ended.
+// The announcer runs on a high-priority thread, which must not be reused after it stops.
 func TestAnnouncerHasAThreadOfItsOwn(t *testing.T) {
 	lab.Need(t, "root")
-	before := hurried(t) // of tests before, whose threads are about to end
+	before := highPriorityThreads(t) // left by earlier tests and about to exit
 	a := &agent{}
 	a.run(t, a.config(1, gossiptest.NewNetwork(1).Transport(address(1))))
 	fresh := func() (n int) {
-		for tid := range hurried(t) {
+		for tid := range highPriorityThreads(t) {
 			if !before[tid] {
 				n++
 			}
@@ -50,7 +50,7 @@ func TestAnnouncerHasAThreadOfItsOwn(t *testing.T) {
 	}
 	lab.Eventually(t, 5*time.Second, func() error {
 		if n := fresh(); n != 1 {
-			return fmt.Errorf("%d threads are preferred, want 1", n)
+			return fmt.Errorf("got %d high-priority threads, want 1", n)
 		}
 		return nil
 	})
@@ -58,11 +58,11 @@ func TestAnnouncerHasAThreadOfItsOwn(t *testing.T) {
 	lab.Eventually(t, 5*time.Second, func() error {
 		delete(before, os.Getpid())
 		n := fresh()
-		if hurried(t)[os.Getpid()] {
-			n-- // Go ends no main thread; it never runs anything again
+		if highPriorityThreads(t)[os.Getpid()] {
+			n-- // Go never terminates the main thread, but parks it forever
 		}
 		if n != 0 {
-			return fmt.Errorf("%d threads are preferred, want none", n)
+			return fmt.Errorf("got %d high-priority threads, want 0", n)
 		}
 		return nil
 	})

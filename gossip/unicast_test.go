@@ -21,7 +21,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// freeAddr returns an address of this host that nobody listens at just now.
+// freeAddr returns a currently unused UDP address on host.
 func freeAddr(t *testing.T, host string) netip.AddrPort {
 	t.Helper()
 	c, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
@@ -61,7 +61,7 @@ func TestUnicastOnLoopback(t *testing.T) {
 			peers := peersOf(t, addrs[0].String(), addrs[1].String())
 			gossiptest.TestTransport(t, addrs[0].Addr(), func(t *testing.T) gossip.Transport {
 				u, err := gossip.ListenUnicast(gossip.UnicastConfig{Listen: addrs[0], Peers: peers})
-				if err != nil { // the first of the two is open
+				if err != nil { // the first address is already in use
 					u = listenUnicast(t, gossip.UnicastConfig{Listen: addrs[1], Peers: peers})
 				}
 				return u
@@ -83,10 +83,10 @@ func TestUnicastSendsToAllButItself(t *testing.T) {
 		all = append(all, listenUnicast(t, gossip.UnicastConfig{Listen: a, Peers: peers}))
 	}
 	if got := all[0].Fanout(); got != 3 {
-		t.Errorf("one Send sends %d datagrams, want 3", got)
+		t.Errorf("Fanout() = %d, want 3", got)
 	}
 	if got, want := all[0].String(), "peers "+strings.Join(texts[:3], ", ")+" and 1 more"; got != want {
-		t.Errorf("it is called %q, want %q", got, want)
+		t.Errorf("String() = %q, want %q", got, want)
 	}
 	for i, u := range all {
 		if err := u.Send([]byte{byte('a' + i)}); err != nil {
@@ -103,12 +103,13 @@ func TestUnicastSendsToAllButItself(t *testing.T) {
 			heard += got
 		}
 		if want := strings.Replace("abcd", string(rune('a'+i)), "", 1); heard != want {
-			t.Errorf("%d heard %q, want %q", i, heard, want)
+			t.Errorf("transport %d received %q, want %q", i, heard, want)
 		}
 	}
 }
 
-// The usual set-up has both on one port: the group's socket is everybody's, the other is ours alone.
+// Usually multicast and unicast use the same port. The multicast socket is shared and the unicast
+// socket is exclusive.
 func TestUnicastBesideMulticast(t *testing.T) {
 	dst := group()
 	needLoopback(t, dst)
@@ -124,10 +125,10 @@ func TestUnicastBesideMulticast(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := next(u, 5*time.Second); got != "to one" || err != nil {
-		t.Errorf("the unicast socket hears %q, %v", got, err)
+		t.Errorf("the unicast socket received %q, %v; want \"to one\"", got, err)
 	}
 	if got, err := next(m, 5*time.Second); got != "to the group" || err != nil {
-		t.Errorf("the group's socket hears %q, %v", got, err)
+		t.Errorf("the multicast socket received %q, %v; want \"to the group\"", got, err)
 	}
 }
 
@@ -157,45 +158,45 @@ func TestListenUnicastRejects(t *testing.T) {
 		})
 	}
 	if _, err := gossip.ListenUnicast(gossip.UnicastConfig{}); err == nil {
-		t.Error("it listens without an address")
+		t.Error("ListenUnicast succeeded without an address")
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again := listenUnicast(t, gossip.UnicastConfig{Listen: taken}) // what is closed is free
+	again := listenUnicast(t, gossip.UnicastConfig{Listen: taken}) // Close released the address
 	if err := again.Send([]byte("to nobody")); err != nil || again.Fanout() != 0 {
-		t.Errorf("without peers Send gives %v, Fanout %d", err, again.Fanout())
+		t.Errorf("without peers: got Send error %v, Fanout %d; want nil, 0", err, again.Fanout())
 	}
 }
 
 func TestPeerThatCannotBeSentTo(t *testing.T) {
-	good, bad := freeAddr(t, "127.0.0.2"), "203.0.113.7:4445" // from loopback nothing leaves the host
+	good, bad := freeAddr(t, "127.0.0.2"), "203.0.113.7:4445" // unreachable from a loopback source
 	var log lockedLog
 	u := listenUnicast(t, gossip.UnicastConfig{
 		Listen: freeAddr(t, "127.0.0.1"), Peers: peersOf(t, bad, good.String()), Log: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	for range 3 {
 		if err := u.Send([]byte("x")); err != nil {
-			t.Errorf("one of two is reached, and Send gives %v", err)
+			t.Errorf("one of two peers is reachable: got %v, want nil", err)
 		}
 	}
-	if said := log.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "peers=1 of=2") || !strings.Contains(said, bad) {
-		t.Errorf("it said:\n%s", said)
+	if logged := log.String(); strings.Count(logged, "\n") != 1 || !strings.Contains(logged, "peers=1 of=2") || !strings.Contains(logged, bad) {
+		t.Errorf("got log:\n%s\nwant one line about the unreachable peer", logged)
 	}
 	u.SetPeers(peersOf(t, bad))
 	if err := u.Send([]byte("x")); err == nil || !strings.Contains(err.Error(), bad) {
-		t.Errorf("nobody is reached, and Send gives %v", err)
+		t.Errorf("no peer is reachable: got %v, want an error with its address", err)
 	}
 	u.SetPeers(peersOf(t, good.String()))
 	if err := u.Send([]byte("x")); err != nil {
 		t.Error(err)
 	}
-	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "to all peers again") {
-		t.Errorf("it said:\n%s", said)
+	if logged := log.String(); strings.Count(logged, "\n") != 2 || !strings.Contains(logged, "to all peers again") {
+		t.Errorf("got log:\n%s\nwant a second line about the recovery", logged)
 	}
 }
 
-// lockedLog is a log that a test reads while it is written.
+// lockedLog is a log buffer that is safe for concurrent use.
 type lockedLog struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -213,7 +214,7 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// stuck is a name service that does not answer.
+// stuck is a DNS resolver that never responds.
 type stuck struct{ asked chan string }
 
 func (s *stuck) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
@@ -240,7 +241,7 @@ func TestNoLookupBlocksSendOrClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := next(end, 5*time.Second); got != "now" || err != nil {
-		t.Errorf("heard %q, %v", got, err)
+		t.Errorf("received %q, %v; want \"now\"", got, err)
 	}
 	closed := make(chan error)
 	go func() { closed <- u.Close() }()
@@ -250,15 +251,16 @@ func TestNoLookupBlocksSendOrClose(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(5 * time.Second):
-		t.Error("Close waits for names")
+		t.Error("Close is blocked by DNS lookups")
 	}
 	u.SetPeers(peersOf(t, "late.example:1"))
 	if err := u.Send(nil); !errors.Is(err, net.ErrClosed) || len(s.asked) != 0 {
-		t.Errorf("after Close: Send %v, %d lookups", err, len(s.asked))
+		t.Errorf("after Close: got Send error %v and %d lookups, want net.ErrClosed and 0", err, len(s.asked))
 	}
 }
 
-// slowToEnd is a name service that does not answer, and takes a second to see that nobody waits any more.
+// slowToEnd is a DNS resolver that never responds and takes a second to return after it is
+// canceled.
 type slowToEnd struct{ *stuck }
 
 func (s slowToEnd) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
@@ -279,7 +281,7 @@ func TestCloseWaitsForLookupsToEnd(t *testing.T) {
 			before := time.Now()
 			end()
 			if took := time.Since(before); took != time.Second {
-				t.Errorf("it waited %v, want until the lookup has ended", took)
+				t.Errorf("waited %v, want 1s for the lookup to return", took)
 			}
 		}
 	})
@@ -302,7 +304,7 @@ func TestPeersChangeWhileBeatsAreSent(t *testing.T) {
 					t.Error(err)
 				}
 				if n := u.Fanout(); n > 1 || u.String() == "" {
-					t.Errorf("%v sends %d datagrams", u, n)
+					t.Errorf("%v: got fanout %d, want at most 1", u, n)
 				}
 			}
 			_ = u.Close()
@@ -324,16 +326,16 @@ func TestUnicastAllocatesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations a datagram, want 0", got)
+		t.Errorf("got %v allocations per datagram, want 0", got)
 	}
 }
 
-// nameServer answers by DNS, from a real socket, as long as the test runs.
+// nameServer is a DNS server on a real socket that runs until the test ends.
 type nameServer struct {
 	conn net.PacketConn
 
 	mu sync.Mutex
-	a  map[string][]string // addresses of a name, with the dot at its end
+	a  map[string][]string // records by name, with the trailing dot
 }
 
 func newNameServer(t *testing.T) *nameServer {
@@ -361,7 +363,7 @@ func (s *nameServer) set(name string, addrs ...string) {
 	s.a[name] = addrs
 }
 
-// resolver is Go's own, which asks this server alone.
+// resolver returns a pure Go resolver that queries only this server.
 func (s *nameServer) resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		var d net.Dialer
@@ -387,7 +389,7 @@ func (s *nameServer) serve() {
 			m.RCode = dnsmessage.RCodeNameError
 		}
 		if answer, err := m.Pack(); err == nil {
-			_, _ = s.conn.WriteTo(answer, from) // what is lost is asked for again
+			_, _ = s.conn.WriteTo(answer, from) // the resolver retries lost responses
 		}
 	}
 }
@@ -431,30 +433,30 @@ func TestPeersByDNS(t *testing.T) {
 		peers []string
 		both  bool
 	}{
-		"an A record beside one of AAAA": {[]string{fmt.Sprintf("web.example.:%d", one.Port())}, false},
-		"SRV records":                    {[]string{"_backhand._udp.example."}, true},
-		"one of two names is unknown":    {[]string{"nobody.example.:1", fmt.Sprintf("two.example.:%d", two.Port()), fmt.Sprintf("web.example.:%d", one.Port())}, true},
+		"A and AAAA records":          {[]string{fmt.Sprintf("web.example.:%d", one.Port())}, false},
+		"SRV records":                 {[]string{"_backhand._udp.example."}, true},
+		"one of two names is unknown": {[]string{"nobody.example.:1", fmt.Sprintf("two.example.:%d", two.Port()), fmt.Sprintf("web.example.:%d", one.Port())}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := listenUnicast(t, gossip.UnicastConfig{
 				Listen: freeAddr(t, "127.0.0.1"), Peers: peersOf(t, tc.peers...), Resolver: server.resolver(),
 			})
-			ears := []*gossip.Unicast{listenUnicast(t, gossip.UnicastConfig{Listen: one})}
+			receivers := []*gossip.Unicast{listenUnicast(t, gossip.UnicastConfig{Listen: one})}
 			if tc.both {
-				ears = append(ears, listenUnicast(t, gossip.UnicastConfig{Listen: two}))
+				receivers = append(receivers, listenUnicast(t, gossip.UnicastConfig{Listen: two}))
 			}
 			lab.Eventually(t, 10*time.Second, func() error {
-				if got := u.Fanout(); got != len(ears) {
-					return fmt.Errorf("%d addresses are known, want %d", got, len(ears))
+				if got := u.Fanout(); got != len(receivers) {
+					return fmt.Errorf("%d addresses are known, want %d", got, len(receivers))
 				}
 				return nil
 			})
 			if err := u.Send([]byte("by name")); err != nil {
 				t.Fatal(err)
 			}
-			for _, ear := range ears {
-				if got, err := next(ear, 5*time.Second); got != "by name" || err != nil {
-					t.Errorf("heard %q, %v", got, err)
+			for _, r := range receivers {
+				if got, err := next(r, 5*time.Second); got != "by name" || err != nil {
+					t.Errorf("received %q, %v; want \"by name\"", got, err)
 				}
 			}
 		})

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// host is a host whose interfaces change under its transports.
+// host simulates a host whose interfaces change while transports are open.
 type host struct {
 	mu     sync.Mutex
 	way    string
-	down   error // no way
-	broken error // nothing can be opened
-	send   error // by the transports
-	asked  int   // for the way
+	down   error // returned by Way
+	broken error // returned by Open
+	send   error // returned by Send
+	asked  int   // number of Way calls
 	opened []*pipe
 }
 
@@ -52,14 +52,14 @@ func (h *host) config() WatchConfig {
 	}
 }
 
-// last returns the transport that was opened last, and how many were.
+// last returns the most recently opened transport and the number opened.
 func (h *host) last() (*pipe, int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.opened[len(h.opened)-1], len(h.opened)
 }
 
-// pipe is a transport into which a test puts what is to come.
+// pipe is a transport that receives what a test sends to its channel.
 type pipe struct {
 	host   *host
 	in     chan string
@@ -104,14 +104,14 @@ func (p *pipe) Receive(b []byte) (int, netip.AddrPort, error) {
 func (p *pipe) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
 func (p *pipe) String() string { return "pipe" }
 
-// ear receives all that comes, one after the other, until the transport is closed.
-type ear struct {
+// A receiveLog records all datagrams and errors from a transport until it is closed.
+type receiveLog struct {
 	mu    sync.Mutex
 	heard []string
 }
 
-func listenTo(w *Watched) *ear {
-	e := &ear{}
+func listenTo(w *Watched) *receiveLog {
+	e := &receiveLog{}
 	go func() {
 		b := make([]byte, 100)
 		for {
@@ -131,7 +131,7 @@ func listenTo(w *Watched) *ear {
 	return e
 }
 
-func (e *ear) mustHave(t *testing.T, want ...string) {
+func (e *receiveLog) mustHave(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
 	e.mu.Lock()
@@ -142,7 +142,7 @@ func (e *ear) mustHave(t *testing.T, want ...string) {
 	e.heard = nil
 }
 
-func watched(t *testing.T, h *host) (*Watched, *ear) {
+func watched(t *testing.T, h *host) (*Watched, *receiveLog) {
 	t.Helper()
 	w, err := Watch(h.config())
 	if err != nil {
@@ -152,59 +152,59 @@ func watched(t *testing.T, h *host) (*Watched, *ear) {
 	return w, listenTo(w)
 }
 
-// mustCheck looks at the host and compares what came of it.
-func mustCheck(t *testing.T, w *Watched, at time.Time, news, reopened bool, wrong error) {
+// mustCheck calls checkPath and checks its results.
+func mustCheck(t *testing.T, w *Watched, at time.Time, notified, reopened bool, wantErr error) {
 	t.Helper()
-	got, err := w.checkPath(at, news)
-	if got != reopened || !errors.Is(err, wrong) || (err == nil) != (wrong == nil) {
-		t.Errorf("reopened %v, wrong %v; want %v, %v", got, err, reopened, wrong)
+	got, err := w.checkPath(at, notified)
+	if got != reopened || !errors.Is(err, wantErr) || (err == nil) != (wantErr == nil) {
+		t.Errorf("got reopened %v, error %v; want %v, %v", got, err, reopened, wantErr)
 	}
 }
 
 func TestWatchedIsReopened(t *testing.T) {
 	gone := errors.New("there is no interface")
 	for _, tc := range []struct {
-		name   string
-		change func(h *host) // of the network
-		wrong  error         // is what that is
-		heal   func(h *host)
+		name    string
+		change  func(h *host) // changes the network
+		wantErr error         // expected error after the change
+		heal    func(h *host)
 	}{
-		{"another address", func(h *host) { h.way = "eth0 (2) from 10.58.4.7" }, nil, nil},
-		{"another interface", func(h *host) { h.way = "eth1 (3) from 10.58.4.1" }, nil, nil},
-		{"gone, and back as another", func(h *host) { h.down = gone }, gone, func(h *host) {
+		{"address changes", func(h *host) { h.way = "eth0 (2) from 10.58.4.7" }, nil, nil},
+		{"interface changes", func(h *host) { h.way = "eth1 (3) from 10.58.4.1" }, nil, nil},
+		{"interface is replaced", func(h *host) { h.down = gone }, gone, func(h *host) {
 			h.down, h.way = nil, "eth0 (9) from 10.58.4.1"
 		}},
-		{"down, and up as it was", func(h *host) { h.down = gone }, gone, func(h *host) { h.down = nil }},
+		{"interface goes down and up", func(h *host) { h.down = gone }, gone, func(h *host) { h.down = nil }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := &host{way: "eth0 (2) from 10.58.4.1"}
-				w, ear := watched(t, h)
+				w, received := watched(t, h)
 				now := time.Now()
 				mustCheck(t, w, now, true, false, nil)
 				h.opened[0].in <- "before"
-				ear.mustHave(t, "before")
+				received.mustHave(t, "before")
 				h.set(tc.change)
 				if tc.heal != nil {
-					mustCheck(t, w, now, true, false, tc.wrong)
-					mustCheck(t, w, now.Add(time.Minute), false, false, tc.wrong)
+					mustCheck(t, w, now, true, false, tc.wantErr)
+					mustCheck(t, w, now.Add(time.Minute), false, false, tc.wantErr)
 					h.opened[0].in <- "meanwhile"
-					ear.mustHave(t, "meanwhile")
+					received.mustHave(t, "meanwhile")
 					h.set(tc.heal)
 				}
 				mustCheck(t, w, now.Add(2*time.Minute), true, true, nil)
 				p, n := h.last()
 				if n != 2 || !h.opened[0].isClosed() {
-					t.Fatalf("%d were opened, and the first is closed: %v", n, h.opened[0].isClosed())
+					t.Fatalf("got %d transports opened, first closed: %v; want 2, true", n, h.opened[0].isClosed())
 				}
 				p.in <- "after"
-				ear.mustHave(t, "after")
+				received.mustHave(t, "after")
 				if err := w.Send([]byte("to all")); err != nil || fmt.Sprint(p.sent) != "[to all]" {
 					t.Errorf("sent %v, %v", p.sent, err)
 				}
 				mustCheck(t, w, now.Add(3*time.Minute), true, false, nil)
 				_ = w.Close()
-				ear.mustHave(t, net.ErrClosed.Error())
+				received.mustHave(t, net.ErrClosed.Error())
 			})
 		})
 	}
@@ -214,26 +214,26 @@ func TestWatchedThatCannotBeReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("too many open files")
 		h := &host{way: "eth0"}
-		w, ear := watched(t, h)
+		w, received := watched(t, h)
 		now := time.Now()
 		h.set(func(h *host) { h.way, h.broken = "eth1", broken })
 		mustCheck(t, w, now, true, false, broken)
 		if err := w.Send([]byte("x")); !errors.Is(err, broken) {
 			t.Errorf("Send: %v, want %v", err, broken)
 		}
-		ear.mustHave(t) // Receive waits
+		received.mustHave(t) // Receive blocks
 		mustCheck(t, w, now.Add(900*time.Millisecond), false, false, broken)
 		h.set(func(h *host) { h.broken = nil })
 		mustCheck(t, w, now.Add(time.Second), false, true, nil)
 		p, _ := h.last()
 		p.in <- "after"
-		ear.mustHave(t, "after")
+		received.mustHave(t, "after")
 		h.set(func(h *host) { h.way, h.broken = "eth2", broken })
 		mustCheck(t, w, now.Add(2*time.Second), true, false, broken)
 		_ = w.Close()
-		ear.mustHave(t, net.ErrClosed.Error())
+		received.mustHave(t, net.ErrClosed.Error())
 		if err := w.Send([]byte("x")); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("Send after Close: %v", err)
+			t.Errorf("Send after Close: got %v, want net.ErrClosed", err)
 		}
 		mustCheck(t, w, now.Add(time.Minute), true, false, net.ErrClosed)
 	})
@@ -244,7 +244,7 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 		h := &host{way: "eth0", send: errors.New("operation not permitted")}
 		w, _ := watched(t, h)
 		began := time.Now()
-		var at []int // seconds at which it was opened anew
+		var at []int // seconds at which it was reopened
 		for s := range 700 {
 			now := began.Add(time.Duration(s) * time.Second)
 			_ = w.Send([]byte("x"))
@@ -253,7 +253,7 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 			}
 		}
 		if fmt.Sprint(at) != "[2 7 17 37 77 157 317 617]" {
-			t.Errorf("opened anew at %v s", at)
+			t.Errorf("reopened at %v s, want [2 7 17 37 77 157 317 617]", at)
 		}
 		h.set(func(h *host) { h.send = nil })
 		_ = w.Send([]byte("x"))
@@ -269,27 +269,27 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 func TestWatchedThatCannotReceiveIsReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &host{way: "eth0"}
-		w, ear := watched(t, h)
+		w, received := watched(t, h)
 		now := time.Now()
 		for range maxConsecutiveFailures {
 			h.opened[0].in <- "error"
 		}
-		ear.mustHave(t, "network is down", "network is down", "network is down")
+		received.mustHave(t, "network is down", "network is down", "network is down")
 		mustCheck(t, w, now, false, true, nil)
 		p, n := h.last()
 		p.in <- "error"
 		p.in <- "a beat"
-		ear.mustHave(t, "network is down", "a beat")
+		received.mustHave(t, "network is down", "a beat")
 		mustCheck(t, w, now.Add(time.Hour), false, false, nil)
 		if n != 2 {
-			t.Errorf("%d were opened, want 2", n)
+			t.Errorf("got %d transports opened, want 2", n)
 		}
-		_ = p.Close() // by itself
+		_ = p.Close() // closed unexpectedly
 		synctest.Wait()
 		mustCheck(t, w, now.Add(2*time.Hour), false, true, nil)
 		p, _ = h.last()
 		p.in <- "after"
-		ear.mustHave(t, "after")
+		received.mustHave(t, "after")
 	})
 }
 
@@ -302,13 +302,13 @@ func TestPathIsCheckedOnNetlinkEvent(t *testing.T) {
 			_, _ = w.checkPath(began.Add(time.Duration(i)*networkCheckInterval), false)
 		}
 		if h.asked != 1+20 {
-			t.Errorf("asked %d times in 100 s without news, want 20 and once before", h.asked)
+			t.Errorf("got %d Way calls in 100 s without events, want 21", h.asked)
 		}
 		for range 3 {
 			_, _ = w.checkPath(began.Add(100*time.Second), true)
 		}
 		if h.asked != 24 {
-			t.Errorf("asked %d times, want 24", h.asked)
+			t.Errorf("got %d Way calls, want 24", h.asked)
 		}
 	})
 }
@@ -316,9 +316,9 @@ func TestPathIsCheckedOnNetlinkEvent(t *testing.T) {
 func TestWatchRejects(t *testing.T) {
 	broken := errors.New("port taken")
 	if _, err := Watch((&host{way: "eth0", broken: broken}).config()); !errors.Is(err, broken) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want the Open error", err)
 	}
-	// That there is no way now is no reason, if the sockets can be opened.
+	// Watch succeeds without a send path, as long as the sockets can be opened.
 	synctest.Test(t, func(t *testing.T) {
 		down := errors.New("no carrier")
 		h := &host{way: "eth0", down: down}
@@ -335,8 +335,8 @@ func TestWatchedUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ears, mouths sync.WaitGroup
-	ears.Go(func() {
+	var receivers, senders sync.WaitGroup
+	receivers.Go(func() {
 		b := make([]byte, 10)
 		for {
 			if _, _, err := w.Receive(b); errors.Is(err, net.ErrClosed) {
@@ -346,7 +346,7 @@ func TestWatchedUnderLoad(t *testing.T) {
 	})
 	stop := make(chan struct{})
 	for range 2 {
-		mouths.Go(func() {
+		senders.Go(func() {
 			for {
 				select {
 				case <-stop:
@@ -354,7 +354,7 @@ func TestWatchedUnderLoad(t *testing.T) {
 				default:
 				}
 				if err := w.Send([]byte("x")); err != nil {
-					t.Errorf("Send while it is opened anew: %v", err)
+					t.Errorf("Send during a reopen: %v", err)
 					return
 				}
 				_, _ = w.Fanout(), w.String()
@@ -364,23 +364,23 @@ func TestWatchedUnderLoad(t *testing.T) {
 	for i := range 500 {
 		h.set(func(h *host) { h.way = fmt.Sprint(i + 1) })
 		if reopened, err := w.checkPath(time.Now(), true); !reopened || err != nil {
-			t.Errorf("change %d: %v, %v", i, reopened, err)
+			t.Errorf("change %d: got %v, %v; want true, nil", i, reopened, err)
 		}
 	}
 	close(stop)
-	mouths.Wait()
+	senders.Wait()
 	_ = w.Close()
-	ears.Wait()
+	receivers.Wait()
 }
 
 func TestSocketConfigWay(t *testing.T) {
 	dst := Destination{Addr: netip.MustParseAddrPort("239.255.221.20:4445"), TTL: 1}
 	way, err := SocketConfig{Destination: dst, Source: netip.MustParseAddr("127.0.0.1")}.Way()
 	if err != nil || way != "lo (1) from 127.0.0.1" {
-		t.Errorf("%q, %v", way, err)
+		t.Errorf("Way() = %q, %v; want lo (1) from 127.0.0.1", way, err)
 	}
 	if _, err := (SocketConfig{Destination: dst, Interface: "nonesuch0"}).Way(); err == nil {
-		t.Error("there is a way by an interface that does not exist")
+		t.Error("Way succeeded for a missing interface")
 	}
 }
 
@@ -389,9 +389,9 @@ func TestNetlinkMonitor(t *testing.T) {
 	defer n.close()
 	for range 10 {
 		if n.pollChanges() {
-			continue // somebody else changes interfaces just now
+			continue // another process is changing interfaces
 		}
 		return
 	}
-	t.Error("there is always news")
+	t.Error("pollChanges always reports a change")
 }

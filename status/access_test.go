@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// inside says that 10.58.4.0/24, its like in IPv6, and loopback may see the page.
+// inside allows loopback, 10.58.4.0/24 and 2001:db8:58::/48 to see the page.
 func inside(a netip.Addr) bool {
 	return a.IsLoopback() || netip.MustParsePrefix("10.58.4.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:58::/48").Contains(a)
 }
@@ -17,46 +17,46 @@ func TestAccessControl(t *testing.T) {
 	const peer = "10.58.4.9:1234"
 	tests := []struct {
 		name, peer string
-		fields     []string // name: value
+		fields     []string // headers as "Name: value"
 		status     int
 	}{
-		{"a neighbour", peer, nil, 200},
-		{"a neighbour by IPv6", "[2001:db8:58::1]:1234", nil, 200},
-		{"a neighbour on a dual-stack socket", "[::ffff:10.58.4.9]:1234", nil, 200},
-		{"a neighbour with a zone", "[2001:db8:58::1%eth0]:1234", nil, 200},
-		{"a stranger", "192.0.2.7:1234", nil, 403},
+		{"allowed client", peer, nil, 200},
+		{"allowed IPv6 client", "[2001:db8:58::1]:1234", nil, 200},
+		{"allowed client on a dual-stack socket", "[::ffff:10.58.4.9]:1234", nil, 200},
+		{"allowed client with a zone", "[2001:db8:58::1%eth0]:1234", nil, 200},
+		{"outside client", "192.0.2.7:1234", nil, 403},
 		{"a connection without an address", "@", nil, 403},
-		{"a neighbour through a neighbour", peer, []string{"X-Forwarded-For: 10.58.4.10"}, 200},
-		{"a stranger through a neighbour", peer, []string{"X-Forwarded-For: 192.0.2.7"}, 403},
-		{"a stranger who says that he is a neighbour", "192.0.2.7:1234", []string{"X-Forwarded-For: 10.58.4.9"}, 403},
-		{"a stranger far down the list", peer, []string{"X-Forwarded-For: 10.58.4.1, 192.0.2.7 ,10.58.4.2"}, 403},
-		{"a stranger in a second field", peer, []string{"X-Forwarded-For: 10.58.4.1", "X-Forwarded-For: 192.0.2.7"}, 403},
-		{"a stranger behind a proxy with other habits", peer, []string{"X-Real-Ip: 192.0.2.7"}, 403},
-		{"ports beside addresses", peer, []string{"X-Forwarded-For: 10.58.4.1:80, [2001:db8:58::1]:80, [2001:db8:58::2], 2001:db8:58::3"}, 200},
+		{"allowed client through an allowed proxy", peer, []string{"X-Forwarded-For: 10.58.4.10"}, 200},
+		{"outside client through an allowed proxy", peer, []string{"X-Forwarded-For: 192.0.2.7"}, 403},
+		{"outside client with a forged header", "192.0.2.7:1234", []string{"X-Forwarded-For: 10.58.4.9"}, 403},
+		{"outside address in the middle of the list", peer, []string{"X-Forwarded-For: 10.58.4.1, 192.0.2.7 ,10.58.4.2"}, 403},
+		{"outside address in a second header", peer, []string{"X-Forwarded-For: 10.58.4.1", "X-Forwarded-For: 192.0.2.7"}, 403},
+		{"outside client in X-Real-Ip", peer, []string{"X-Real-Ip: 192.0.2.7"}, 403},
+		{"addresses with ports", peer, []string{"X-Forwarded-For: 10.58.4.1:80, [2001:db8:58::1]:80, [2001:db8:58::2], 2001:db8:58::3"}, 200},
 		{"an unknown client", peer, []string{"X-Forwarded-For: unknown"}, 403},
-		{"an empty place in the list", peer, []string{"X-Forwarded-For: 10.58.4.1,,10.58.4.2"}, 403},
-		{"an empty field", peer, []string{"X-Forwarded-For: "}, 403},
-		{"a name", peer, []string{"X-Forwarded-For: www1.example.org"}, 403},
-		{"as many addresses as are looked at", peer, []string{"X-Forwarded-For: " + repeat("10.58.4.1", 31)}, 200},
-		{"one more", peer, []string{"X-Forwarded-For: " + repeat("10.58.4.1", 32)}, 403},
-		{"too much text", peer, []string{"X-Forwarded-For: 10.58.4.1" + strings.Repeat(" ", 5000)}, 403},
-		{"Forwarded by a neighbour for one", peer, []string{"Forwarded: for=10.58.4.10;proto=http;by=10.58.4.1"}, 200},
-		{"Forwarded for a stranger", peer, []string{"Forwarded: for=192.0.2.7"}, 403},
-		{"Forwarded for a stranger, shouted", peer, []string{"Forwarded: proto=http; FOR=192.0.2.7"}, 403},
-		{"Forwarded for a stranger in quotes", peer, []string{`Forwarded: for="192.0.2.7"`}, 403},
-		{"a stranger behind a quoted comma", peer, []string{`Forwarded: host="a,b;c\"";for=192.0.2.7`}, 403},
-		{"a neighbour behind a quoted comma", peer, []string{`Forwarded: host="a,b;c\"";for=10.58.4.2`}, 200},
-		{"a stranger in the second element", peer, []string{`Forwarded: for=10.58.4.1, for=192.0.2.7`}, 403},
+		{"empty list element", peer, []string{"X-Forwarded-For: 10.58.4.1,,10.58.4.2"}, 403},
+		{"empty header", peer, []string{"X-Forwarded-For: "}, 403},
+		{"host name", peer, []string{"X-Forwarded-For: www1.example.org"}, 403},
+		{"maximum number of addresses", peer, []string{"X-Forwarded-For: " + repeat("10.58.4.1", 31)}, 200},
+		{"too many addresses", peer, []string{"X-Forwarded-For: " + repeat("10.58.4.1", 32)}, 403},
+		{"oversized header", peer, []string{"X-Forwarded-For: 10.58.4.1" + strings.Repeat(" ", 5000)}, 403},
+		{"Forwarded for an allowed client", peer, []string{"Forwarded: for=10.58.4.10;proto=http;by=10.58.4.1"}, 200},
+		{"Forwarded for an outside client", peer, []string{"Forwarded: for=192.0.2.7"}, 403},
+		{"Forwarded in upper case for an outside client", peer, []string{"Forwarded: proto=http; FOR=192.0.2.7"}, 403},
+		{"Forwarded for a quoted outside client", peer, []string{`Forwarded: for="192.0.2.7"`}, 403},
+		{"outside client after a quoted comma", peer, []string{`Forwarded: host="a,b;c\"";for=192.0.2.7`}, 403},
+		{"allowed client after a quoted comma", peer, []string{`Forwarded: host="a,b;c\"";for=10.58.4.2`}, 200},
+		{"outside client in the second element", peer, []string{`Forwarded: for=10.58.4.1, for=192.0.2.7`}, 403},
 		{"IPv6 in Forwarded", peer, []string{`Forwarded: for="[2001:db8:58::17]:4711"`}, 200},
-		{"a proxy that is a stranger", peer, []string{"Forwarded: for=10.58.4.1;by=192.0.2.7"}, 403},
-		{"a neighbour that hides where it was asked", peer, []string{"Forwarded: for=10.58.4.1;by=_backhand-feedface"}, 200},
-		{"and a stranger before it", peer, []string{"Forwarded: for=192.0.2.7;by=_backhand-feedface"}, 403},
-		{"Forwarded that names nobody", peer, []string{"Forwarded: proto=https"}, 200},
-		{"a hidden client", peer, []string{"Forwarded: for=_hidden"}, 403},
+		{"outside proxy", peer, []string{"Forwarded: for=10.58.4.1;by=192.0.2.7"}, 403},
+		{"obfuscated proxy with an allowed client", peer, []string{"Forwarded: for=10.58.4.1;by=_backhand-feedface"}, 200},
+		{"obfuscated proxy with an outside client", peer, []string{"Forwarded: for=192.0.2.7;by=_backhand-feedface"}, 403},
+		{"Forwarded without addresses", peer, []string{"Forwarded: proto=https"}, 200},
+		{"obfuscated client", peer, []string{"Forwarded: for=_hidden"}, 403},
 		{"an unclosed quote", peer, []string{`Forwarded: for="10.58.4.1`}, 403},
 		{"no value", peer, []string{`Forwarded: for`}, 403},
 		{"no name", peer, []string{`Forwarded: ="10.58.4.1"`}, 403},
-		{"words without a sign between", peer, []string{`Forwarded: for=10.58.4.1 by=10.58.4.1`}, 403},
+		{"missing separator", peer, []string{`Forwarded: for=10.58.4.1 by=10.58.4.1`}, 403},
 	}
 	h := NewHandler(Config{Source: seedSource, Allow: inside, Now: fixed})
 	for _, tt := range tests {
@@ -78,7 +78,7 @@ func TestAccessControl(t *testing.T) {
 					t.Errorf("%q: status %d, want %d: %s", path, w.Code, want, w.Body)
 				}
 				if w.Code == 403 && strings.Contains(w.Body.String(), "web") {
-					t.Errorf("%q: a refusal tells about the cluster: %s", path, w.Body)
+					t.Errorf("%q: the 403 response reveals the cluster: %s", path, w.Body)
 				}
 			}
 		})

@@ -26,7 +26,7 @@ import (
 
 var shots = flag.String("shots", "", "write screenshots of the page into this `folder`")
 
-// tab is one of Chromium.
+// tab is a Chromium tab.
 type tab struct {
 	t   *testing.T
 	ctx context.Context
@@ -45,13 +45,13 @@ func (b tab) until(expression string) {
 	lab.Eventually(b.t, 30*time.Second, func() error {
 		var is bool
 		if err := chromedp.Run(b.ctx, chromedp.Evaluate("{ const $ = (s) => document.querySelector(s); !!("+expression+") }", &is)); err != nil || !is {
-			return fmt.Errorf("not so: %s (%v)", expression, err)
+			return fmt.Errorf("still false: %s (%v)", expression, err)
 		}
 		return nil
 	})
 }
 
-// press gives the focus to an element, and types there.
+// press focuses an element and types keys into it.
 func (b tab) press(selector, keys string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("document.readyState === 'complete' && ($(%q).focus(), true)", selector))
@@ -70,8 +70,8 @@ func (b tab) shoot(name string) {
 	}
 }
 
-// serve shows a stage on which a second passes with each request, and returns the URL of its map. Requests that broken takes, if it
-// is not nil, do not get there.
+// serve starts a server for the stage's status page and returns its URL. Each request advances the
+// stage by a second. If broken is not nil and returns true, it has handled the request instead.
 func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
 	var mu sync.Mutex
 	h := NewHandler(Config{Source: s.source, Now: s.clock, Explain: func(_, target string, _ netip.Addr) Explanation {
@@ -89,11 +89,11 @@ func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Reque
 	return server.URL + DefaultPrefix
 }
 
-const saysNoNews = `getComputedStyle($("#old")).visibility === "visible" && getComputedStyle($("h1")).visibility === "hidden"`
+const showsNoDataWarning = `getComputedStyle($("#old")).visibility === "visible" && getComputedStyle($("h1")).visibility === "hidden"`
 
 func TestInABrowser(t *testing.T) {
 	lab.Need(t, "chromium")
-	runtime.LockOSThread() // Chromium is killed when the thread ends that has started it, and others end threads that they get
+	runtime.LockOSThread() // Chromium dies with the thread that started it, and other goroutines may terminate their threads
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.WSURLReadTimeout(time.Minute), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),
@@ -103,20 +103,20 @@ func TestInABrowser(t *testing.T) {
 	defer end()
 	tab{t, ctx}.do()
 	for name, test := range map[string]func(tab){
-		"it is legible": isLegible, "by keyboard": worksByKeyboard, "without script": worksWithoutScript, "the fuse": burnsItsFuse,
+		"legibility": checkLegibility, "keyboard": checkKeyboard, "without script": checkWithoutScript, "stale data warning": checkStaleDataWarning,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, end := chromedp.NewContext(ctx)
 			defer end()
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 			defer cancel()
-			tab{t, ctx}.do(emulation.SetFocusEmulationEnabled(true)) // in a hidden tab nothing is drawn
+			tab{t, ctx}.do(emulation.SetFocusEmulationEnabled(true)) // a hidden tab is not rendered
 			test(tab{t, ctx})
 		})
 	}
 }
 
-func isLegible(b tab) {
+func checkLegibility(b tab) {
 	script, err := os.ReadFile("testdata/legible.js")
 	if err != nil {
 		b.t.Fatal(err)
@@ -132,7 +132,7 @@ func isLegible(b tab) {
 		"many": eventful(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
 	} {
 		if *shots == "" && name == "trouble" {
-			continue // details has all of it
+			continue // "details" covers it
 		}
 		for _, scheme := range schemes {
 			feature := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: scheme}
@@ -141,7 +141,7 @@ func isLegible(b tab) {
 			}
 			b.do(emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{feature}))
 			if *shots != "" || scheme == schemes[0] {
-				b.do(chromedp.Navigate(url)) // or some of the colours from before stay in the picture
+				b.do(chromedp.Navigate(url)) // otherwise the screenshot keeps some colours of the previous scheme
 			}
 			for _, size := range [][2]int64{{390, 844}, {1280, 800}, {2560, 1440}} {
 				if *shots == "" && size[0] != map[string]int64{"light": 390, "dark": 1280}[scheme] {
@@ -161,7 +161,7 @@ func isLegible(b tab) {
 	}
 }
 
-func worksByKeyboard(b tab) {
+func checkKeyboard(b tab) {
 	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(eventful(14, 30).serve(b.t, nil)))
 	b.until(`window.loadedOnce = true`)
 	b.press(`.tanks a[tabindex="0"]`, kb.ArrowRight+kb.Enter)
@@ -178,7 +178,7 @@ func worksByKeyboard(b tab) {
 	b.until(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("is failing. api3")`)
 }
 
-func worksWithoutScript(b tab) {
+func checkWithoutScript(b tab) {
 	b.do(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(eventful(14, 30).serve(b.t, nil)+"?refresh=0"))
 	b.press(`[type=search]`, "api"+kb.Enter)
 	b.until(`$("#found").textContent === "4 found" && !$(".js")`)
@@ -188,8 +188,9 @@ func worksWithoutScript(b tab) {
 	b.until(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
 }
 
-// burnsItsFuse breaks what lies between agent and viewer. Agents that die are in the tests of the command.
-func burnsItsFuse(b tab) {
+// checkStaleDataWarning breaks the path between the agent and the browser. The tests in
+// cmd/backhand cover agents that die.
+func checkStaleDataWarning(b tab) {
 	var scriptless, loggedOut atomic.Bool
 	url := newStage(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {
 		if loggedOut.Load() || scriptless.Load() && strings.HasSuffix(r.URL.Path, ".js") {
@@ -201,11 +202,11 @@ func burnsItsFuse(b tab) {
 	b.do(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
 	b.until(`$("#old").getAnimations()[0].effect.getTiming().delay === 3000`)
 	loggedOut.Store(true)
-	b.until(saysNoNews + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
+	b.until(showsNoDataWarning + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
 	b.shoot("no-news")
 	loggedOut.Store(false)
 	b.until(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText === "Healthy" && document.title.startsWith("Healthy")`)
 	scriptless.Store(true)
 	b.do(chromedp.Reload())
-	b.until(saysNoNews + ` && !$(".js")`)
+	b.until(showsNoDataWarning + ` && !$(".js")`)
 }

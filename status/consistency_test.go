@@ -15,7 +15,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// TestAllOutputsAgreeWithBalancer: those can serve that a chain is left with after byAge, and that are not put last.
+// Every output must count a member as available exactly if it passes byAge and is not unreachable.
 func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byAge 6b"})
 	if errs != nil {
@@ -34,7 +34,7 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 		page, metrics := elements(t, ask(h, "GET", "/backhand/").Body.Bytes()), ask(h, "GET", "/backhand/metrics").Body.String()
 		if text(page["h1"][0]) != v.Verdict.Text || !strings.HasPrefix(terminal.String(), v.Verdict.Text+"\n") ||
 			!strings.Contains(metrics, fmt.Sprintf("\nbackhand_verdict_level %d\n", v.Verdict.Level)) {
-			rt.Fatalf("not all say %+v", v.Verdict)
+			rt.Fatalf("the page, terminal and metrics do not all show the verdict %+v", v.Verdict)
 		}
 		for _, f := range s.Farms {
 			if len(f.Members) == 0 {
@@ -44,23 +44,23 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 			left := chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
 			want := len(slices.DeleteFunc(left, func(m *node.Member) bool { return m.Live.Unreachable(now) }))
 			of := fmt.Sprintf("%d of %d", want, len(f.Members))
-			yard := page["section"][slices.IndexFunc(page["section"], func(n *html.Node) bool { return attr(n, "data-farm") == f.Name })]
-			tanks := 0
-			for n := range yard.Descendants() {
+			section := page["section"][slices.IndexFunc(page["section"], func(n *html.Node) bool { return attr(n, "data-farm") == f.Name })]
+			tiles := 0
+			for n := range section.Descendants() {
 				if class, _, _ := strings.Cut(attr(n, "class"), " "); attr(n, "href") != "" && class != string(Lost) && class != string(Aside) {
-					tanks++
+					tiles++
 				}
 			}
 			_, users, _ := strings.Cut(terminal.String(), "TRAFFIC TO")
 			for where, right := range map[string]bool{
-				"page":     strings.Contains(text(yard), "Available"+of) && tanks == want,
+				"page":     strings.Contains(text(section), "Available"+of) && tiles == want,
 				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),
 				"verdict":  want > 0 || f.Name != "web" || v.Verdict.Level > LevelWell,
 			} {
 				if !right {
-					rt.Fatalf("%s: %s can serve, and the %s says otherwise:\n%s", f.Name, of, where, &terminal)
+					rt.Fatalf("%s: %s members are available, but the %s disagrees:\n%s", f.Name, of, where, &terminal)
 				}
 			}
 		}

@@ -11,13 +11,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// now is when all the tests look at their clusters.
+// now is the current time in all tests.
 var now = time.Date(2026, 11, 21, 21, 33, 45, 0, time.UTC)
 
-// at returns a fixed id that is easy to find in a golden file.
+// id returns a fixed ID that is easy to find in a golden file.
 func id(n byte) node.ID { return node.ID{0: n, 15: n} }
 
-// a node that was heard half a second ago and serves those farms, idle and well.
+// aNode returns a healthy, idle node that serves the given farms and sent a beat half a second ago.
 func aNode(n byte, name string, farms ...string) *node.Node {
 	out := &node.Node{
 		ID: id(n), Boot: 1, Sequence: 100, Name: name, Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
@@ -37,7 +37,7 @@ func aNode(n byte, name string, farms ...string) *node.Node {
 	return out
 }
 
-// crowd returns that many nodes that say they are leaving, of names that are sorted before all others.
+// crowd returns size leaving nodes whose names sort before all others.
 func crowd(size int, farms ...string) []*node.Node {
 	out := make([]*node.Node, 0, size)
 	for i := range size {
@@ -49,7 +49,7 @@ func crowd(size int, farms ...string) []*node.Node {
 	return out
 }
 
-// physical is a server without an agent.
+// physical returns a static server.
 func physical(farm, name, to string) node.Physical {
 	u, err := url.Parse(to)
 	if err != nil {
@@ -58,20 +58,20 @@ func physical(farm, name, to string) node.Physical {
 	return node.Physical{Farm: farm, Name: name, URL: u}
 }
 
-// snapshot is taken a tenth of a second ago by the first node.
+// snapshot returns a snapshot that node 1 took 100 ms ago.
 func snapshot(live *node.LiveSet, nodes []*node.Node, physicals ...node.Physical) *node.Snapshot {
 	return node.NewSnapshot(node.Parts{
 		Taken: now.Add(-100 * time.Millisecond), Self: id(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: live,
 	})
 }
 
-// hand counts that many requests that were handed to the member, and that have ended but for the last few.
-func hand(s *node.Snapshot, farm, name string, requests, underWay int) {
+// sendRequests records requests to a member, of which the last inFlight have not ended.
+func sendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	for _, m := range s.Farm(farm).Members {
 		if m.Name == name {
 			for i := range requests {
 				m.Live.Start()
-				if i >= underWay {
+				if i >= inFlight {
 					m.Live.End()
 				}
 			}
@@ -81,7 +81,7 @@ func hand(s *node.Snapshot, farm, name string, requests, underWay int) {
 	panic("no member " + name)
 }
 
-// seedInfo is that of the balancer of the seed cluster.
+// seedInfo returns the Info of seedCluster's load balancer.
 func seedInfo() Info {
 	return Info{
 		Cluster: "web", Name: "balancer", ID: id(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
@@ -107,7 +107,7 @@ func seedInfo() Info {
 	}
 }
 
-// seedCluster has a member in each of the states.
+// seedCluster returns a cluster with a member in each state.
 func seedCluster() *node.Snapshot {
 	nodes := []*node.Node{
 		aNode(1, "balancer"),
@@ -121,7 +121,7 @@ func seedCluster() *node.Snapshot {
 	}
 	nodes[0].Heard = now
 	nodes[2].State = node.Draining
-	nodes[3].Heard = now.Add(-258949 * time.Second) // as on the ancestor's page
+	nodes[3].Heard = now.Add(-258949 * time.Second) // as on mod_backhand's sample status page
 	nodes[4].Services[0].Ready, nodes[4].Services[0].Why = false, "connection refused"
 	nodes[5].State = node.Leaving
 	nodes[6].State, nodes[6].Heard = node.Leaving, now.Add(-9*time.Second)
@@ -130,10 +130,10 @@ func seedCluster() *node.Snapshot {
 	nodes[1].Stats.Load1, nodes[1].Stats.CPUIdle = 3.7, 0.08
 	s := snapshot(node.NewLiveSet(), nodes,
 		physical("reports", "app01", "http://10.58.4.21:8080/"), physical("reports", "app02", "https://app02.example.org/"))
-	hand(s, "web", "www1", 600, 3)
-	hand(s, "web", "www2", 300, 1)
-	hand(s, "web", "www7", 98, 0)
-	hand(s, "reports", "app01", 17, 0)
+	sendRequests(s, "web", "www1", 600, 3)
+	sendRequests(s, "web", "www2", 300, 1)
+	sendRequests(s, "web", "www7", 98, 0)
+	sendRequests(s, "reports", "app01", 17, 0)
 	for _, m := range s.Farm("reports").Members {
 		if m.Name == "app02" {
 			m.Live.ConnectFailed(now.Add(-200 * time.Millisecond))
@@ -142,7 +142,7 @@ func seedCluster() *node.Snapshot {
 	return s
 }
 
-// evil is a name of 255 bytes as a hostile host would announce it.
+// evil returns a 255-byte name with HTML and terminal injection attempts.
 func evil() string {
 	s := "</td><script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x1b]0;pwned\x07\x00\r\n\u202e\u009b31m\xff\xfe"
 	for len(s) < node.MaxName {
@@ -151,7 +151,8 @@ func evil() string {
 	return s[:node.MaxName]
 }
 
-// stage is a cluster whose time is made up: each second its nodes beat, and the first of them looks.
+// A stage is a simulated cluster with a fake clock. Each second its nodes send beats and the first
+// node takes a sample.
 type stage struct {
 	now       time.Time
 	nodes     []*node.Node
@@ -162,11 +163,11 @@ type stage struct {
 	live      *node.LiveSet
 	snapshot  *node.Snapshot
 	metrics   *Metrics
-	routing   bool // the front counts the requests of its routes, which takes time
+	routing   bool // count requests per route, which is slow
 }
 
-// newStage has a front, lb, whose clients send 20 requests a second for each of so many members of the farm web, which is a quarter of
-// what they can do.
+// newStage returns a stage with the front lb and a farm web. Each member gets 20 requests per
+// second, a quarter of its capacity.
 func newStage(members int) *stage {
 	s := &stage{now: now, silent: map[string]bool{}, live: node.NewLiveSet()}
 	s.metrics = newMetrics(s.source, s.clock)
@@ -199,13 +200,13 @@ func (s *stage) node(name string) *node.Node {
 	return s.nodes[slices.IndexFunc(s.nodes, func(n *node.Node) bool { return n.Name == name })]
 }
 
-// work sets what a member announces of its origin.
+// work sets the request and error rates that a member announces.
 func (s *stage) work(name string, requests, errors float64) {
 	v := &s.node(name).Services[0]
 	v.Arrivals, v.Errors, v.Completions, v.Average = requests, errors, requests-errors, requests/v.Mu
 }
 
-// clients sets what a front announces of its clients.
+// clients sets the client traffic that a front announces.
 func (s *stage) clients(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
 	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
@@ -219,7 +220,7 @@ func (s *stage) down(name, why string) {
 	v.Ready, v.Why = why == "", why
 }
 
-// play lets so many seconds pass.
+// play advances the stage by the given number of seconds.
 func (s *stage) play(seconds int) *stage {
 	for range seconds {
 		s.now = s.now.Add(time.Second)
@@ -237,7 +238,8 @@ func (s *stage) play(seconds int) *stage {
 	return s
 }
 
-// route counts a second of the requests that members announce, as if the first step of each chain had dropped the silent ones.
+// route records one second of the requests that members announce, as if the first step of each
+// chain had dropped the silent members.
 func (s *stage) route() {
 	s.nodes[0].Stats.Dispatched = 0
 	for i := range s.info.Routes {
@@ -260,7 +262,8 @@ func (s *stage) route() {
 	}
 }
 
-// eventful is a stage in zones, with members of different sizes and a second farm, on which much goes wrong within so many seconds.
+// eventful returns a stage with zones, members of different sizes and more farms, after running it
+// for the given number of seconds with several kinds of failure.
 func eventful(members, seconds int) *stage {
 	s := newStage(members)
 	for i, n := range s.nodes[1:] {

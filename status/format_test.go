@@ -7,27 +7,27 @@ import (
 
 func TestFormatNumbers(t *testing.T) {
 	tests := []struct{ name, got, want string }{
-		{"no time", formatSeconds(0), "0.0 s"},
-		{"a clock that went back", formatSeconds(-3), "0.0 s"},
+		{"zero duration", formatSeconds(0), "0.0 s"},
+		{"negative duration", formatSeconds(-3), "0.0 s"},
 		{"tenths of seconds", formatSeconds(0.34), "0.3 s"},
 		{"seconds", formatSeconds(45.7), "45 s"},
 		{"minutes", formatSeconds(300), "5 min"},
 		{"hours", formatSeconds(3*3600 + 120), "3 h 2 min"},
-		{"the ancestor's dead node", formatSeconds(258949), "2 d 23 h"},
-		{"no memory", formatBytes(0), missingValue},
+		{"days", formatSeconds(258949), "2 d 23 h"},
+		{"zero bytes", formatBytes(0), missingValue},
 		{"bytes", formatBytes(17), "17 B"},
-		{"a little memory", formatBytes(1536), "1.5 KiB"},
-		{"a host's memory", formatBytes(8 << 30), "8.0 GiB"},
-		{"a large host's", formatBytes(512 << 30), "512 GiB"},
-		{"all memory", formatBytes(math.MaxUint64), "16 EiB"},
+		{"KiB", formatBytes(1536), "1.5 KiB"},
+		{"GiB", formatBytes(8 << 30), "8.0 GiB"},
+		{"hundreds of GiB", formatBytes(512 << 30), "512 GiB"},
+		{"maximum bytes", formatBytes(math.MaxUint64), "16 EiB"},
 		{"a small count", formatCount(957), "957"},
 		{"a count", formatCount(1234567), "1,234,567"},
 		{"a small ratio", formatDecimal(0.5), "0.50"},
 		{"a ratio", formatDecimal(12.34), "12.3"},
 		{"a speed", formatDecimal(308168), "308168"},
-		{"an absurd one", formatDecimal(1e30), "1e+30"},
-		{"nothing of all", formatPercent(0), "0%"},
-		{"a hair", formatPercent(0.012), "1.2%"},
+		{"huge number", formatDecimal(1e30), "1e+30"},
+		{"zero percent", formatPercent(0), "0%"},
+		{"small percentage", formatPercent(0.012), "1.2%"},
 		{"a third", formatPercent(1.0 / 3), "33%"},
 		{"all", formatPercent(1), "100%"},
 		{"one", pluralize(1, "node"), "1 node"},
@@ -70,7 +70,7 @@ func TestSanitizeKeepsPrintableText(t *testing.T) {
 		"tab\tand\u00a0space": "tab\uFFFDand\uFFFDspace",
 	} {
 		if got := sanitize(in); got != want {
-			t.Errorf("clean(%q) is %q, want %q", in, got, want)
+			t.Errorf("sanitize(%q) = %q, want %q", in, got, want)
 		}
 	}
 }

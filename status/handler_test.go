@@ -18,7 +18,7 @@ func fixed() time.Time { return now }
 
 func seedSource() (*node.Snapshot, Info) { return seedCluster(), seedInfo() }
 
-// ask asks a handler on behalf of a neighbour.
+// ask sends a request from loopback to a handler.
 func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, path, nil)
 	r.RemoteAddr = "127.0.0.1:1234"
@@ -85,15 +85,15 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 		status                     int
 		location                   string
 	}{
-		{"the page is one slash further", "", "127.0.0.1:1234", "/backhand", 302, "/backhand/"},
+		{"adds the slash", "", "127.0.0.1:1234", "/backhand", 302, "/backhand/"},
 		{"the query is kept", "", "127.0.0.1:1234", "/backhand?refresh=5&x=%2F%3f", 302, "/backhand/?refresh=5&x=%2F%3f"},
 		{
-			"a query that would lead elsewhere stays a query", "", "127.0.0.1:1234",
+			"a query that looks like a URL stays a query", "", "127.0.0.1:1234",
 			"/backhand?//example.org/..", 302, "/backhand/?//example.org/..",
 		},
 		{"another prefix", "/ops/map/", "127.0.0.1:1234", "/ops/map?a", 302, "/ops/map/?a"},
-		{"a stranger learns of nothing", "", "192.0.2.7:1234", "/backhand?refresh=5", 403, ""},
-		{"what only begins like the prefix is nothing", "", "127.0.0.1:1234", "/backhander", 404, ""},
+		{"outside client gets no redirect", "", "192.0.2.7:1234", "/backhand?refresh=5", 403, ""},
+		{"longer path with the same prefix", "", "127.0.0.1:1234", "/backhander", 404, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -110,17 +110,17 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 
 func TestMetricsEndpointIsOptional(t *testing.T) {
 	if w := ask(NewHandler(Config{Source: seedSource}), "GET", "/backhand/metrics"); w.Code != 404 {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("got status %d, want 404", w.Code)
 	}
 }
 
 func TestCustomPrefix(t *testing.T) {
 	h := NewHandler(Config{Source: seedSource, Prefix: "/ops/map/", Now: fixed})
 	if w := ask(h, "GET", "/ops/map/live"); w.Code != 200 {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("custom prefix: got status %d, want 200", w.Code)
 	}
 	if w := ask(h, "GET", "/backhand/live"); w.Code != 404 {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("default prefix: got status %d, want 404", w.Code)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestReadyFollowsTheState(t *testing.T) {
 			t.Errorf("%v: status %d, want %d", state, w.Code, want)
 		}
 		if w := ask(h, "GET", "/backhand/live"); w.Code != 200 {
-			t.Errorf("%v: live is %d", state, w.Code)
+			t.Errorf("%v: live returned %d, want 200", state, w.Code)
 		}
 	}
 }
@@ -170,6 +170,6 @@ func TestRenderErrorReturns500(t *testing.T) {
 	h.pageTemplate.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
 	w := ask(h, "GET", "/backhand/")
 	if w.Code != 500 || strings.Contains(w.Body.String(), "<h1") {
-		t.Errorf("status %d:\n%s", w.Code, w.Body)
+		t.Errorf("got status %d, want 500 without a partial page:\n%s", w.Code, w.Body)
 	}
 }

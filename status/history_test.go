@@ -16,7 +16,7 @@ func TestEventsAndTimelines(t *testing.T) {
 	s := newStage(9).play(2)
 	s.silent["www1"] = true
 	s.play(9)
-	for range 3 { // one that comes and goes is one event
+	for range 3 { // a flapping member is one event
 		s.down("www2", "refused")
 		s.play(1).down("www2", "")
 		s.play(1)
@@ -26,7 +26,7 @@ func TestEventsAndTimelines(t *testing.T) {
 	s.play(2)
 	n.State, n.By, n.Why = node.Up, "deploy@lb", ""
 	s.play(1)
-	for _, n := range s.nodes[4:] { // and so are many at once
+	for _, n := range s.nodes[4:] { // many simultaneous failures are one event too
 		s.down(n.Name, "no database")
 	}
 	v := s.play(2).view()
@@ -62,7 +62,7 @@ func TestTheHistoryIsBounded(t *testing.T) {
 		t.Errorf("%d members, %d farms, %d events, %d steps", len(h.members), len(h.farmPoints), len(v.Events), len(v.History))
 	}
 	if oldest := v.Events[maxEvents-1]; oldest.Member != "www1" || !v.Events[0].Until.IsZero() || v.Events[1].Until.IsZero() {
-		t.Errorf("what lasts must stay, and who is forgotten must not last: %+v, %+v", oldest, v.Events[:2])
+		t.Errorf("want ongoing events kept and events of removed members ended: %+v, %+v", oldest, v.Events[:2])
 	}
 }
 
@@ -76,9 +76,9 @@ func TestClientTraffic(t *testing.T) {
 		{Route: "/", Farm: "web", Status: 503, Reason: "empty"},
 		{Route: "/", Farm: "web", Status: 200, Reason: reasonAborted, Wait: 10 * time.Millisecond},
 		{Route: "/", Farm: "web", Status: 500, Member: "www3", Wait: 10 * time.Millisecond},
-		{Farm: "web", Status: 500, Hop: true}, // another front's client
-		{Status: 200, Reason: "status"},       // the map itself
-		{Status: 505, Reason: "version"},      // the client's mistake
+		{Farm: "web", Status: 500, Hop: true}, // a client of another front
+		{Status: 200, Reason: "status"},       // the status page itself
+		{Status: 505, Reason: "version"},      // a client error
 	} {
 		m.Observe(o)
 	}
@@ -90,7 +90,7 @@ func TestClientTraffic(t *testing.T) {
 		}
 	}
 	if got := m.Traffic(now.Add(want.Over)); got != nil {
-		t.Errorf("after %v: %+v", want.Over, got)
+		t.Errorf("after %v: got %+v, want no traffic", want.Over, got)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestRouteShowsRecentDestinations(t *testing.T) {
 			}
 			s.play(1)
 		}
-		clear(r.Dropped) // as by a reload
+		clear(r.Dropped) // as a reload does
 	}
 	if got := s.view().Routes[0]; fmt.Sprint(got.Rate, got.Left, got.To) != "4 [7 7 2] [{www2 0.75} {www1 0.25}]" {
 		t.Error(got.Rate, got.Left, got.To)

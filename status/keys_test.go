@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// marks returns keys of those numbers, each with the secret that the cluster has under it.
+// marks returns the cluster's fingerprints of the given key numbers.
 func marks(numbers ...uint8) []node.KeyMark {
 	var out []node.KeyMark
 	for _, k := range numbers {
@@ -20,14 +20,14 @@ func marks(numbers ...uint8) []node.KeyMark {
 	return out
 }
 
-// sealed makes a node seal its beats with a key, 0 for none, and hold some.
+// sealed sets the key that a node encrypts with (0 for none) and the keys that it holds.
 func sealed(n *node.Node, key uint8, holds ...uint8) *node.Node {
 	n.Key, n.Keys = key, marks(holds...)
 	return n
 }
 
-// rotating is a cluster in the midst of a rotation: one node still seals with the old key, one has not got the new one, and
-// one is silent.
+// rotating returns a cluster during a key rotation: some nodes still encrypt with the old key, one
+// of them lacks the new key, and one node is silent.
 func rotating() (*node.Snapshot, Info) {
 	silent := sealed(aNode(5, "www4", "web"), 1, 1)
 	silent.Heard = now.Add(-time.Minute)
@@ -42,7 +42,7 @@ func rotating() (*node.Snapshot, Info) {
 	}}
 	info.FindingKinds = []string{"outage", "igmp"}
 	return snapshot(node.NewLiveSet(), []*node.Node{
-		sealed(aNode(1, "balancer"), 1, 1), // what it said of itself is a beat old
+		sealed(aNode(1, "balancer"), 1, 1), // this agent's own beat predates its key change
 		sealed(aNode(2, "www1", "web"), 2, 1, 2), sealed(aNode(3, "www2", "web"), 1, 1, 2), sealed(aNode(4, "www3", "web"), 1, 1, 3),
 		silent, apache,
 	}, physical("reports", "app01", "http://10.58.4.21:8080/")), info
@@ -69,13 +69,13 @@ func TestKeySummary(t *testing.T) {
 		nodes []*node.Node
 		want  []string
 	}{
-		{"nobody has keys", nil, all(0), nil},
+		{"no keys anywhere", nil, all(0), nil},
 		{
-			"others have, and this agent has not", nil, with(all(0, 1), 2, 0),
+			"only other nodes have keys", nil, with(all(0, 1), 2, 0),
 			[]string{"2 of 4 nodes have keys, but this agent has none: www1, www3"},
 		},
 		{
-			"the first key is on its way", keys("receive-only", 0, 1), with(all(0, 1), 2, 0),
+			"first key is being distributed", keys("receive-only", 0, 1), with(all(0, 1), 2, 0),
 			[]string{"1 of 4 nodes lacks key 1: www2"},
 		},
 		{
@@ -83,17 +83,17 @@ func TestKeySummary(t *testing.T) {
 			[]string{`all 4 nodes have key 1: you can set key_mode = "permissive"`},
 		},
 		{
-			"some seal, and this agent is not among them", keys("receive-only", 0, 1), with(with(all(1, 1), 3, 0, 1), 0, 0, 1),
+			"some nodes encrypt but this agent does not", keys("receive-only", 0, 1), with(with(all(1, 1), 3, 0, 1), 0, 0, 1),
 			[]string{"2 of 4 nodes still send unencrypted beats: www0, www3"},
 		},
 		{
-			"one does not seal, nor could it", keys("permissive", 1, 1), with(all(1, 1), 3, 0),
+			"one node lacks the key and does not encrypt", keys("permissive", 1, 1), with(all(1, 1), 3, 0),
 			[]string{"1 of 4 nodes lacks key 1: www3", "1 of 4 nodes still sends unencrypted beats: www3"},
 		},
-		{"all seal", keys("permissive", 1, 1), all(1, 1), []string{`all 4 nodes encrypt: you can set key_mode = "enforce"`}},
-		{"all is as it should be", keys("enforce", 1, 1), all(1, 1), []string{"all 4 nodes encrypt with key 1"}},
+		{"all nodes encrypt", keys("permissive", 1, 1), all(1, 1), []string{`all 4 nodes encrypt: you can set key_mode = "enforce"`}},
+		{"steady state", keys("enforce", 1, 1), all(1, 1), []string{"all 4 nodes encrypt with key 1"}},
 		{
-			"the second key is on its way", keys("enforce", 1, 1, 2), with(all(1, 1), 1, 1, 1, 2),
+			"second key is being distributed", keys("enforce", 1, 1, 2), with(all(1, 1), 1, 1, 1, 2),
 			[]string{"2 of 4 nodes lack key 2: www2, www3"},
 		},
 		{
@@ -105,31 +105,31 @@ func TestKeySummary(t *testing.T) {
 			[]string{"all 4 nodes have key 2: you can remove its receive-only mark"},
 		},
 		{
-			"two steps may be taken", keys("permissive", 1, 1, 2), all(1, 1, 2),
+			"two steps are possible", keys("permissive", 1, 1, 2), all(1, 1, 2),
 			[]string{"all 4 nodes have key 2: you can remove its receive-only mark", `all 4 nodes encrypt: you can set key_mode = "enforce"`},
 		},
 		{
-			"some seal with the second one, this agent among them", keys("enforce", 2, 1, 2), with(with(all(2, 1, 2), 1, 1, 1, 2), 3, 1, 1, 2),
+			"this agent and some others use the second key", keys("enforce", 2, 1, 2), with(with(all(2, 1, 2), 1, 1, 1, 2), 3, 1, 1, 2),
 			[]string{"2 nodes still encrypt with key 1: www1, www3"},
 		},
 		{
-			"others have begun with it", keys("enforce", 1, 1, 2), all(2, 1, 2),
+			"only other nodes use the second key", keys("enforce", 1, 1, 2), all(2, 1, 2),
 			[]string{"1 node still encrypts with key 1: www0"},
 		},
 		{
-			"all seal with the second one", keys("enforce", 2, 1, 2), all(2, 1, 2),
+			"all nodes use the second key", keys("enforce", 2, 1, 2), all(2, 1, 2),
 			[]string{"all 4 nodes encrypt with key 2: you can remove key 1"},
 		},
 		{
-			"the first one is gone elsewhere", keys("enforce", 2, 1, 2), with(all(2, 2), 3, 2, 1, 2),
+			"first key is removed elsewhere", keys("enforce", 2, 1, 2), with(all(2, 2), 3, 2, 1, 2),
 			[]string{"all 4 nodes encrypt with key 2: you can remove key 1"},
 		},
 		{
-			"the first one is gone here", keys("enforce", 2, 2), with(all(2, 2), 3, 2, 1, 2),
+			"first key is removed here", keys("enforce", 2, 2), with(all(2, 2), 3, 2, 1, 2),
 			[]string{"1 of 4 nodes still has key 1: www3"},
 		},
 		{
-			"two agree on a number and not on the secret", keys("permissive", 1, 1), func() []*node.Node {
+			"same key number with different secrets", keys("permissive", 1, 1), func() []*node.Node {
 				list := all(1, 1)
 				list[2].Key, list[2].Keys = 0, []node.KeyMark{{ID: 1, Mark: 7}}
 				return list
@@ -137,17 +137,17 @@ func TestKeySummary(t *testing.T) {
 			[]string{"1 of 4 nodes has a different key 1 than this agent: www2", "1 of 4 nodes still sends unencrypted beats: www2"},
 		},
 		{
-			"nobody else is heard", keys("permissive", 1, 1), all(1, 1)[:1],
+			"no other nodes", keys("permissive", 1, 1), all(1, 1)[:1],
 			[]string{"no beats from other nodes, so their keys are unknown"},
 		},
 		{
-			"alone since it enforces what nobody else has yet", keys("enforce", 1, 1),
+			"isolated by enforcing too early", keys("enforce", 1, 1),
 			[]*node.Node{sealed(aNode(1, "www1"), 1, 1)},
 			[]string{`no beats from other nodes: if there are any, they lack the key or do not encrypt yet; ` +
 				`set key_mode = "receive-only" to exchange beats with them`},
 		},
 		{
-			"a silent node is not counted, and said to be", keys("enforce", 1, 1), func() []*node.Node {
+			"silent node is reported as not counted", keys("enforce", 1, 1), func() []*node.Node {
 				list := all(1, 1)
 				list[3].Heard, list[3].Key = now.Add(-time.Minute), 0
 				return list
@@ -155,7 +155,7 @@ func TestKeySummary(t *testing.T) {
 			[]string{"all 3 nodes encrypt with key 1", "1 silent node is not counted: www3"},
 		},
 		{
-			"one that has left, or that nobody vouches for, does not matter", keys("enforce", 1, 1), func() []*node.Node {
+			"nodes that left or are untrusted are ignored", keys("enforce", 1, 1), func() []*node.Node {
 				list := all(1, 1)
 				list[3].Heard, list[3].State, list[3].Key = now.Add(-time.Minute), node.Leaving, 0
 				list[2].Untrusted, list[2].Key, list[2].Keys = true, 0, nil
@@ -186,10 +186,10 @@ func TestKeySummaryLimitsNames(t *testing.T) {
 	list[0].Key = 1
 	got := NewView(snapshot(node.NewLiveSet(), list), Info{Keys: &Keys{Mode: "permissive", Sealing: 1, Held: marks(1)}}, now).Keys.Summary
 	if len(got) != 2 || !strings.HasPrefix(got[0], "29 of 30 nodes lack key 1: ") || !strings.HasSuffix(got[0], " and 21 more") || len(got[0]) > 600 {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want a truncated list of names", got)
 	}
 	if strings.Contains(strings.Join(got, ""), "\x1b") {
-		t.Error("a name is not cleaned")
+		t.Error("a name was not sanitized")
 	}
 }
 
@@ -222,12 +222,12 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	var table strings.Builder
 	const line = "\n1,035 more nodes are not listed because no chain on this agent uses them.\n"
 	if err := v.WriteTable(&table, 0); err != nil || !strings.Contains(table.String(), line) {
-		t.Errorf("the table does not say what it leaves out: %v\n%s", err, &table)
+		t.Errorf("the table does not mention the unlisted nodes: %v\n%s", err, &table)
 	}
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixed))
 	for _, want := range []string{`backhand_nodes{state="up"} 1037`, "backhand_series_omitted 1035", "backhand_nodes_lacking_key 5"} {
 		if !strings.Contains(text, "\n"+want+"\n") {
-			t.Errorf("there is no %s", want)
+			t.Errorf("the metrics lack %s", want)
 		}
 	}
 	got := v.Keys
@@ -240,7 +240,7 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	}
 	got = NewView(s, Info{}, now).Keys
 	if want := "1,036 of 1,037 nodes have keys, but this agent has none: www2, www3 and 1,034 more"; len(got.Summary) != 1 || got.Summary[0] != want {
-		t.Errorf("without keys it says %q, want %q", got.Summary, want)
+		t.Errorf("without keys: got %q, want %q", got.Summary, want)
 	}
 }
 
@@ -253,11 +253,11 @@ func TestNewSeal(t *testing.T) {
 		want Seal
 		cell string
 	}{
-		{"unsealed, without keys, as we are", aNode(2, "a"), nil, Seal{}, "unencrypted"},
-		{"unsealed, and we have keys", aNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unencrypted; lacks 1, 2, 5"},
+		{"no keys on either side", aNode(2, "a"), nil, Seal{}, "unencrypted"},
+		{"only this agent has keys", aNode(2, "a"), ours, Seal{Lacks: []int{1, 2, 5}}, "unencrypted; lacks 1, 2, 5"},
 		{"the same keys", sealed(aNode(2, "a"), 2, 1, 2, 5), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
 		{
-			"some more, some less", sealed(aNode(2, "a"), 3, 2, 3, 9), ours,
+			"missing and extra keys", sealed(aNode(2, "a"), 3, 2, 3, 9), ours,
 			Seal{Key: 3, Holds: []int{2, 3, 9}, Lacks: []int{1, 5}, Extra: []int{3, 9}},
 			"3; lacks 1, 5, also has 3, 9",
 		},
@@ -266,15 +266,15 @@ func TestNewSeal(t *testing.T) {
 			Seal{Key: 2, Holds: []int{1, 2, 5}, Differs: []int{1}},
 			"2; has a different 1",
 		},
-		{"keys, and we have none", sealed(aNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unencrypted; also has 1"},
-		{"ourselves, as we are now", sealed(aNode(1, "a"), 1, 1), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
-		{"ourselves, since our last key has gone", sealed(aNode(1, "a"), 1, 1), nil, Seal{}, "unencrypted"},
+		{"only the node has keys", sealed(aNode(2, "a"), 0, 1), nil, Seal{Holds: []int{1}, Extra: []int{1}}, "unencrypted; also has 1"},
+		{"self uses the current keys", sealed(aNode(1, "a"), 1, 1), ours, Seal{Key: 2, Holds: []int{1, 2, 5}}, "2"},
+		{"self after removing the last key", sealed(aNode(1, "a"), 1, 1), nil, Seal{}, "unencrypted"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			got := NewView(snapshot(node.NewLiveSet(), []*node.Node{row.node}), Info{Keys: row.ours}, now).Rows[0]
 			for _, list := range []*[]int{&row.want.Holds, &row.want.Lacks, &row.want.Extra, &row.want.Differs} {
 				if *list == nil {
-					*list = []int{} // JSON has [] for none
+					*list = []int{} // so that JSON has [] instead of null
 				}
 			}
 			if d := cmp.Diff(&row.want, got.Seal); d != "" {
@@ -296,15 +296,15 @@ func TestKeyAndFindingMetrics(t *testing.T) {
 		`backhand_finding{kind="outage"} 1`, `backhand_finding{kind="igmp"} 0`,
 	} {
 		if !strings.Contains(text, "\n"+want+"\n") {
-			t.Errorf("there is no %s", want)
+			t.Errorf("the metrics lack %s", want)
 		}
 	}
 	if strings.Contains(text, `node="old1"} 0`+"\n") && strings.Contains(text, `backhand_node_key{id="`+id(6).String()) {
-		t.Error("a node that nobody vouches for has a key")
+		t.Error("an untrusted node has a key metric")
 	}
 	text = scrape(t, newMetrics(func() (*node.Snapshot, Info) { return seedCluster(), seedInfo() }, fixed))
 	if !strings.Contains(text, "\nbackhand_nodes_unsealed 6\n") || !strings.Contains(text, "\nbackhand_nodes_other_key 0\n") {
-		t.Error("without keys, all that are heard send unsealed, and none with another key")
+		t.Error("without keys: want 6 unsealed nodes and 0 with another key")
 	}
 }
 
@@ -319,11 +319,11 @@ func TestFindingsAreShown(t *testing.T) {
 	}
 	page := string(render(t, v, ""))
 	if !strings.Contains(page, `<li data-kind="late"><i class="sign full"></i> &lt;b&gt;no 3`+"\uFFFD <small>for 60 min</small></li>") {
-		t.Errorf("the page does not show it as text")
+		t.Errorf("the page lacks the escaped finding")
 	}
 	var b strings.Builder
 	if err := v.WriteTable(&b, 0); err != nil || !strings.Contains(b.String(), "\nfinding: <b>no 3\uFFFD (for 60 min)\n") {
-		t.Errorf("the table does not show it: %v\n%s", err, b.String())
+		t.Errorf("the table lacks the finding: %v\n%s", err, b.String())
 	}
 }
 
@@ -347,20 +347,20 @@ func TestCutOff(t *testing.T) {
 		want     string
 	}{
 		{"no keys before and after", all(0), nil, nil, ""},
-		{"the first key, in the mode that it has by itself", all(0), nil, keys("enforce", 1, 1), "www2, www3"},
-		{"the first key, and the others could not read what it seals", all(0), nil, keys("permissive", 1, 1), "www2, www3"},
-		{"the first key, received only", all(0), nil, keys("receive-only", 0, 1), ""},
-		{"all hold it, and it seals", all(0, 1), keys("receive-only", 0, 1), keys("permissive", 1, 1), ""},
-		{"all hold it, nobody seals, and it is enforced", all(0, 1), keys("receive-only", 0, 1), keys("enforce", 1, 1), "www2, www3"},
-		{"all seal, and it is enforced", all(1, 1), keys("permissive", 1, 1), keys("enforce", 1, 1), ""},
-		{"one has another key of that number", unlike, keys("receive-only", 0, 1), keys("permissive", 1, 1), "www2"},
-		{"one has not got the next key", behind, keys("enforce", 1, 1, 2), keys("enforce", 2, 1, 2), "www3"},
-		{"the others seal with a key that goes", all(1, 1, 2), keys("enforce", 2, 1, 2), keys("enforce", 2, 2), "www2, www3"},
-		{"they are cut off already", all(0), keys("enforce", 1, 1), keys("enforce", 1, 1), ""},
-		{"the keys go while the others seal", all(1, 1), keys("permissive", 1, 1), nil, "www2, www3"},
+		{"first key in the default enforce mode", all(0), nil, keys("enforce", 1, 1), "www2, www3"},
+		{"first key in permissive mode before others have it", all(0), nil, keys("permissive", 1, 1), "www2, www3"},
+		{"first key in receive-only mode", all(0), nil, keys("receive-only", 0, 1), ""},
+		{"permissive after all have the key", all(0, 1), keys("receive-only", 0, 1), keys("permissive", 1, 1), ""},
+		{"enforce before others encrypt", all(0, 1), keys("receive-only", 0, 1), keys("enforce", 1, 1), "www2, www3"},
+		{"enforce after all encrypt", all(1, 1), keys("permissive", 1, 1), keys("enforce", 1, 1), ""},
+		{"one node has a different secret", unlike, keys("receive-only", 0, 1), keys("permissive", 1, 1), "www2"},
+		{"one node lacks the new key", behind, keys("enforce", 1, 1, 2), keys("enforce", 2, 1, 2), "www3"},
+		{"removing a key that others encrypt with", all(1, 1, 2), keys("enforce", 2, 1, 2), keys("enforce", 2, 2), "www2, www3"},
+		{"nodes that are already cut off", all(0), keys("enforce", 1, 1), keys("enforce", 1, 1), ""},
+		{"removing all keys while others encrypt", all(1, 1), keys("permissive", 1, 1), nil, "www2, www3"},
 		{"back to receive-only from permissive", all(1, 1), keys("permissive", 1, 1), keys("receive-only", 0, 1), ""},
 		{"back to receive-only while the others may enforce", all(1, 1), keys("enforce", 1, 1), keys("receive-only", 0, 1), "www2, www3"},
-		{"who is silent, or nobody vouches for, does not matter", gone, nil, keys("enforce", 1, 1), ""},
+		{"silent and untrusted nodes are ignored", gone, nil, keys("enforce", 1, 1), ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := CutOff(snapshot(node.NewLiveSet(), row.nodes), row.old, row.new, now); got != row.want {
@@ -375,6 +375,6 @@ func TestCutOff(t *testing.T) {
 	}
 	s := node.NewSnapshot(node.Parts{Taken: now, Self: id(1), Live: node.NewLiveSet(), Others: others, Nodes: all(0)})
 	if got := CutOff(s, nil, keys("enforce", 1, 1), now); got != "www2, www3 and 1,000 more" {
-		t.Errorf("with nodes that are not listed it says %q", got)
+		t.Errorf("with unlisted nodes: got %q, want them counted", got)
 	}
 }

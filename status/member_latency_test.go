@@ -27,7 +27,7 @@ func (s *stage) respond(name string, requests int, wait time.Duration) {
 
 func TestMemberPercentiles(t *testing.T) {
 	near := func(got, want float64) bool { return got > 0.8*want && got < 1.25*want }
-	for _, name := range []string{"www1", "www2", "app1"} { // an agent, announcing, static
+	for _, name := range []string{"www1", "www2", "app1"} { // a member with an agent, an announced member, a static server
 		s := newStage(2)
 		s.node("www2").Direct, s.physicals = true, []node.Physical{physical("web", "app1", "http://10.0.0.1/")}
 		s.play(1).respond(name, minRequestsForP50-1, 20*time.Millisecond)
@@ -68,7 +68,7 @@ func TestLatencyWindowAfterPauseAndNewCounters(t *testing.T) {
 	live.RecordWait(time.Second)
 	later := now.Add(time.Hour)
 	if got := []uint64{timed(live, now), timed(live, later), timed(new(node.Live), later)}; !slices.Equal(got, []uint64{1, 0, 0}) {
-		t.Errorf("requests at first, after a pause and with new counters: %v", got)
+		t.Errorf("got %v requests at first, after a pause and with new counters; want [1 0 0]", got)
 	}
 }
 

@@ -12,24 +12,25 @@ import (
 	"backhand/gossip/node"
 )
 
-// beset is a small cluster, and forged nodes that are sorted before all of its own but ourselves.
-func beset(forged ...*node.Node) *node.Snapshot {
+// clusterWithForged returns a small cluster plus the given forged nodes, which sort before all real
+// nodes except self.
+func clusterWithForged(forged ...*node.Node) *node.Snapshot {
 	red := aNode(3, "www2", "web")
 	red.Services[0].Ready = false
 	nodes := append(forged, aNode(1, "balancer"), aNode(2, "www1", "web"), red, aNode(4, "www3", "web"))
 	s := snapshot(node.NewLiveSet(), nodes, physical("reports", "app01", "http://10.58.4.21:8080/"))
-	hand(s, "web", "www2", 1, 0)
+	sendRequests(s, "web", "www2", 1, 0)
 	return s
 }
 
 func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
-	s := beset(crowd(6000, "forged")...)
+	s := clusterWithForged(crowd(6000, "forged")...)
 	v := NewView(s, seedInfo(), now)
 	if v.Omitted != 6005-MaxRows || v.Nodes != 6004 || v.Physicals != 1 {
 		t.Errorf("%d omitted, %d nodes, %d physicals", v.Omitted, v.Nodes, v.Physicals)
 	}
 	if d := cmp.Diff([]Count{{"up", 4}, {"leaving", 6000}, {"down", 1}}, v.States); d != "" {
-		t.Errorf("all are counted, also those that are not shown:\n%s", d)
+		t.Errorf("state counts must include the omitted rows:\n%s", d)
 	}
 	var got []string
 	for _, r := range v.Rows {
@@ -47,7 +48,7 @@ func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
 }
 
 func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
-	v := NewView(beset(crowd(6000, "web")...), seedInfo(), now)
+	v := NewView(clusterWithForged(crowd(6000, "web")...), seedInfo(), now)
 	for _, name := range []string{"balancer", "www2", "app01"} {
 		if !slices.ContainsFunc(v.Rows, func(r Row) bool { return r.Name == name }) {
 			t.Errorf("%s is not shown", name)
@@ -56,7 +57,7 @@ func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
 }
 
 func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
-	s := beset(crowd(2000, "forged")...)
+	s := clusterWithForged(crowd(2000, "forged")...)
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, seedInfo() }, fixed))
 	for _, series := range []string{
 		`backhand_beat_lateness_seconds{id="` + id(1).String() + `",node="balancer"} 0.002`,
@@ -68,14 +69,14 @@ func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 		fmt.Sprintf("backhand_series_omitted %d", 2*(2004-maxMemberSeries)),
 	} {
 		if !strings.Contains(text, "\n"+series+"\n") {
-			t.Errorf("no %s", series)
+			t.Errorf("the metrics lack %s", series)
 		}
 	}
 	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries {
-		t.Errorf("%d members", n)
+		t.Errorf("got %d member series, want maxMemberSeries", n)
 	}
 	if n := strings.Count(text, "\nbackhand_beat_lateness_seconds{"); n != maxMemberSeries {
-		t.Errorf("%d nodes", n)
+		t.Errorf("got %d node series, want maxMemberSeries", n)
 	}
 }
 
@@ -84,7 +85,7 @@ func TestKeepPriorities(t *testing.T) {
 	s := snapshot(live, []*node.Node{
 		aNode(1, "self", "web", "other"), aNode(2, "idle"), aNode(3, "used", "other", "web"), aNode(4, "www", "other", "web"),
 	}, physical("other", "app01", "http://h/"))
-	hand(s, "other", "used", 1, 0)
+	sendRequests(s, "other", "used", 1, 0)
 	want := []string{
 		"self/other 0", "self/web 0", "idle/ 4", "used/other 2", "used/web 3", "www/other 4", "www/web 3", "app01/other 1",
 	}
@@ -93,7 +94,7 @@ func TestKeepPriorities(t *testing.T) {
 		t.Error(d)
 	}
 	if d := cmp.Diff([]string{"self/other 0", "idle/ 4", "used/other 2", "www/web 3"}, ranked(all.onePerNode())); d != "" {
-		t.Errorf("a node ranks as the best of its members:\n%s", d)
+		t.Errorf("a node must have the best priority of its members:\n%s", d)
 	}
 	if d := cmp.Diff(append(want[:2:2], want[3:]...), ranked(all.farmMembers())); d != "" {
 		t.Error(d)

@@ -110,7 +110,7 @@ func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
 		}
 		for _, name := range names {
 			if !strings.Contains(metrics, "# TYPE "+name+" ") {
-				t.Errorf("%s names %s, which a scrape has not", file, name)
+				t.Errorf("%s uses %s, which is not in a scrape", file, name)
 			}
 		}
 	}

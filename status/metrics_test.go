@@ -28,7 +28,7 @@ func aRequest() Observation {
 	}
 }
 
-// scrape returns all figures as Prometheus reads them.
+// scrape returns all metrics in the Prometheus text format.
 func scrape(t *testing.T, m *Metrics) string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -78,7 +78,7 @@ func TestScrapeIncludesProcessMetrics(t *testing.T) {
 	text := scrape(t, seedMetrics())
 	for _, name := range []string{"go_goroutines ", "process_open_fds ", `backhand_build_info{build="1a2b3c4 go1.26",goversion="go`} {
 		if !strings.Contains(text, "\n"+name) {
-			t.Errorf("no %s", name)
+			t.Errorf("the metrics lack %s", name)
 		}
 	}
 }
@@ -87,11 +87,11 @@ func TestMetricsFollowSnapshot(t *testing.T) {
 	nodes := []*node.Node{aNode(1, "balancer"), aNode(2, "www1", "web")}
 	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), nodes), seedInfo() }, fixed)
 	if !strings.Contains(scrape(t, m), `backhand_peer_age_seconds{id="`+id(2).String()+`",node="www1"} 0.5`) {
-		t.Error("no age of www1")
+		t.Error("the metrics lack the age of www1")
 	}
 	nodes = nodes[:1]
 	if strings.Contains(scrape(t, m), "www1") {
-		t.Error("www1 is gone, and its figures are not")
+		t.Error("www1 is gone but still has metrics")
 	}
 }
 
@@ -107,7 +107,7 @@ func TestHostileNamesDoNotBreakAScrape(t *testing.T) {
 	})
 	text := scrape(t, m)
 	if !utf8.ValidString(text) || strings.Contains(text, "\x1b") {
-		t.Error("names are not cleaned")
+		t.Error("names are not sanitized")
 	}
 	if n := strings.Count(text, "\nbackhand_member_up{"); n != 3 {
 		t.Errorf("%d members, want 3", n)
@@ -125,17 +125,17 @@ func TestScrapeWithoutMembers(t *testing.T) {
 	code, text := ask("?members=no")
 	for _, name := range []string{"member=", "node=", "backhand_member_up"} {
 		if strings.Contains(text, name) {
-			t.Errorf("%s is left", name)
+			t.Errorf("%s remains with members=no", name)
 		}
 	}
 	if code != http.StatusOK || !strings.Contains(text, "backhand_requests_total{") || !strings.Contains(text, "backhand_nodes{") {
-		t.Errorf("%d: what is told of the whole is gone:\n%s", code, text)
+		t.Errorf("got %d without the cluster-wide metrics:\n%s", code, text)
 	}
 	if _, all := ask(""); !strings.Contains(all, "backhand_member_up{") {
-		t.Error("without a query there are no members")
+		t.Error("member metrics are missing by default")
 	}
 	if code, text := ask("?members=none"); code != http.StatusBadRequest || !strings.Contains(text, "members=no") {
-		t.Errorf("got %d %s", code, text)
+		t.Errorf("invalid members value: got %d %s, want 400 with a hint", code, text)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestTooManyMembersAreCounted(t *testing.T) {
 	s := snapshot(node.NewLiveSet(), nil, all...)
 	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixed))
 	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries || !strings.Contains(text, "\nbackhand_series_omitted 7\n") {
-		t.Errorf("%d members", n)
+		t.Errorf("got %d member series, want maxMemberSeries and 7 omitted", n)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestExcessNamesShareOverflowLabel(t *testing.T) {
 	for i := range maxMemberNames + 5 {
 		m.Observe(Observation{Route: "/", Farm: "web", Member: fmt.Sprintf("www%d", i), Status: 200})
 	}
-	m.Observe(Observation{Route: "/b", Farm: "web", Member: "www0", Status: 200}) // known, on another route
+	m.Observe(Observation{Route: "/b", Farm: "web", Member: "www0", Status: 200}) // a known member on another route
 	for i := range maxRouteNames + 5 {
 		m.Observe(Observation{Route: fmt.Sprintf("/r%d", i), Status: 200})
 	}
@@ -179,7 +179,7 @@ func TestExcessNamesShareOverflowLabel(t *testing.T) {
 func TestChainDroppedMetric(t *testing.T) {
 	info := Info{LogLost: 7, Routes: []Route{
 		{Name: "/", Farm: "web", Chain: []string{"byAge 6", "byRandom", "byAge 6"}, Dropped: []uint64{5, 0, 2}},
-		{Name: "/", Farm: "web", Chain: []string{"byAge 6"}, Dropped: []uint64{9}}, // a second one makes no scrape fail
+		{Name: "/", Farm: "web", Chain: []string{"byAge 6"}, Dropped: []uint64{9}}, // a duplicate route name must not fail the scrape
 		{Name: "/b\xff", Farm: "web", Chain: []string{"byHostname ^\"\xff"}, Dropped: []uint64{1, 2}},
 		{Name: "/c", Farm: "web", Chain: []string{"byRandom"}},
 	}}
@@ -216,11 +216,11 @@ func TestRouteKMetric(t *testing.T) {
 		`backhand_route_herds{route="/"} 1`, `backhand_route_herds{route="/calm"} 0`, `backhand_route_herds{route="/reports"} 0`,
 	} {
 		if !strings.Contains(got, want+"\n") {
-			t.Errorf("there is no %s", want)
+			t.Errorf("the metrics lack %s", want)
 		}
 	}
 	if strings.Contains(got, `backhand_route_k{route="/reports"}`) {
-		t.Error("a farm without nodes has a K")
+		t.Error("a farm without nodes has a backhand_route_k series")
 	}
 }
 
@@ -296,12 +296,12 @@ func TestObserveDoesNotRetainStrings(t *testing.T) {
 	m.Observe(o)
 	before := scrape(t, m)
 	for i := range buf {
-		buf[i] = 'x' // as the next request on that connection would
+		buf[i] = 'x' // as the next request on the connection would
 	}
 	after := scrape(t, m)
 	for line := range strings.Lines(before) {
 		if strings.HasPrefix(line, "backhand_") && strings.Contains(line, "route") && !strings.Contains(after, line) {
-			t.Errorf("no longer there: %s", line)
+			t.Errorf("series changed with the buffer: %s", line)
 		}
 	}
 	m.Observe(Observation{Route: "/route", Farm: "farm", Member: "www1", Empty: "503", Reason: "empty", Status: 503})
@@ -317,7 +317,7 @@ func TestObserveDoesNotAllocateForKnownLabels(t *testing.T) {
 	failed := aRequest()
 	failed.Status, failed.Empty, failed.Reason = 502, "any", "connect"
 	for name, o := range map[string]Observation{
-		"a plain request": aRequest(), "one that went badly": failed, "one without a route": {Status: 404, Reason: "route"},
+		"a plain request": aRequest(), "a failed request": failed, "a request without a route": {Status: 404, Reason: "route"},
 	} {
 		m := seedMetrics()
 		if n := testing.AllocsPerRun(100, func() { m.Observe(o) }); n != 0 {

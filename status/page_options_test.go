@@ -39,7 +39,7 @@ func TestTheTableSortsAndFiltersByItsQuery(t *testing.T) {
 func TestCommandsRequireShellSafeNames(t *testing.T) {
 	for name, want := range map[string]string{"www3": "backhand drain www3 --wait", "a;id": "", "$(id)": "", "--force": "", "*": "", "a b": "", "": ""} {
 		if got := strings.Join(Row{Name: name, Farm: "web", State: Up}.suggestedCommands(), ""); got != want {
-			t.Errorf("%q: %q", name, got)
+			t.Errorf("%q: got commands %q, want %q", name, got, want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestTilesTrimCommonAffixes(t *testing.T) {
 	} {
 		a, b, _ := strings.Cut(names, " ")
 		if front, back := commonAffixLengths([]*Row{{Name: a}, {Name: b}}); a[front:len(a)-back] != want {
-			t.Errorf("%s: %s", names, a[front:len(a)-back])
+			t.Errorf("%s: got %s, want %s", names, a[front:len(a)-back], want)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestPageWith500MembersIsUnder100KiB(t *testing.T) {
 	size := func(name string) int { return ask(h, "GET", "/backhand/"+name).Body.Len() }
 	files := size("style.css") + size("page.js") + size("icon.svg")
 	for _, query := range []string{"?", "?member=www6", "?as=table", "?find=www1&only=up"} {
-		t.Logf("%s: %d bytes, and %d of styles, script and icon", query, size(query), files)
+		t.Logf("%s: %d bytes, plus %d for styles, script and icon", query, size(query), files)
 		if size(query)+files >= 100<<10 {
 			t.Errorf("%s is too large", query)
 		}
@@ -118,7 +118,8 @@ func TestUrgentCertificatesAreShownFirst(t *testing.T) {
 	}
 }
 
-// FuzzPageOptions: whatever the query is, there is a page, and its links lead to the same choice.
+// FuzzPageOptions checks that every query renders a page, and that the page's links preserve its
+// options.
 func FuzzPageOptions(f *testing.F) {
 	v := evilView()
 	for _, q := range []string{"as=table&sort=-&page=99999999999999999999", "refresh=+5&only=x", "find=%22><script>&member=%ff&all=events"} {
@@ -126,23 +127,24 @@ func FuzzPageOptions(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, query string) {
 		if n := len(elements(t, render(t, v, query))["script"]); n != 1 {
-			t.Fatalf("%d scripts", n)
+			t.Fatalf("got %d scripts, want 1", n)
 		}
 		q, _ := url.ParseQuery(query)
 		q.Del("url")
 		if c := parsePageOptions(q); parsePageOptions(c.QueryWithout("")) != c {
-			t.Fatalf("%+v comes back as %+v", c, parsePageOptions(c.QueryWithout("")))
+			t.Fatalf("round trip of %+v: got %+v", c, parsePageOptions(c.QueryWithout("")))
 		}
 	})
 }
 
-// BenchmarkTenViewers is a second of an agent with 300 members: its look, and ten open pages.
+// BenchmarkTenViewers measures one second of an agent with 300 members: one sample and ten open
+// pages.
 func BenchmarkTenViewers(b *testing.B) {
 	s := eventful(294, 900)
 	h := NewHandler(Config{Source: s.source, Now: s.clock})
 	for name, queries := range map[string][]string{
 		"none": nil, "alike": slices.Repeat([]string{""}, 10),
-		"each another": {"", "member=www6", "member=api3", "only=lost", "find=north", "find=www2", "all=events", "as=table", "as=table&sort=busy", "as=table&page=2"},
+		"all different": {"", "member=www6", "member=api3", "only=lost", "find=north", "find=www2", "all=events", "as=table", "as=table&sort=busy", "as=table&page=2"},
 	} {
 		b.Run(name, func(b *testing.B) {
 			began := cpuTime(b)
@@ -165,7 +167,7 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkClients is what counting for the beat adds to a request.
+// BenchmarkClients measures the per-request cost of counting client traffic for beats.
 func BenchmarkClients(b *testing.B) {
 	c, o, began := new(clientCounters), aRequest(), cpuTime(b)
 	for b.Loop() {

@@ -19,9 +19,9 @@ import (
 	"backhand/gossip/node"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
-// golden compares with a file of testdata, or writes it.
+// golden compares got with a file in testdata, or writes the file with -update.
 func golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -33,16 +33,16 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 	want, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatalf("%v; go test -update writes it", err)
+		t.Fatalf("%v; run go test -update to create it", err)
 	}
 	if d := cmp.Diff(string(want), string(got)); d != "" {
-		t.Errorf("%s (go test -update writes it anew, if that is meant):\n%s", path, d)
+		t.Errorf("%s differs (run go test -update if the change is intended):\n%s", path, d)
 	}
 }
 
 var templates = sync.OnceValues(parseTemplates)
 
-// render returns the page of a view, as that query chooses it.
+// render returns the page for a view and a query string.
 func render(t interface {
 	Helper()
 	Fatal(...any)
@@ -53,7 +53,7 @@ func render(t interface {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q, _ := url.ParseQuery(query) // as net/http has it
+	q, _ := url.ParseQuery(query) // ignore errors, as net/http does
 	body, err := page{cachedView: &cachedView{View: v, pathPrefix: DefaultPrefix}, Options: parsePageOptions(q), Viewer: v.Viewer}.render(tmpl)
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func text(n *html.Node) string {
 	return b.String()
 }
 
-// evilView is of a cluster in which every text that comes from somebody else is hostile.
+// evilView returns a view in which every string from an untrusted source is an injection attempt.
 func evilView() View {
 	n := aNode(2, evil(), evil()[:node.MaxFarm])
 	n.Zone = evil()[:node.MaxZone]
@@ -154,11 +154,11 @@ func evilView() View {
 func TestUntrustedNamesAreEscaped(t *testing.T) {
 	v, name := evilView(), url.QueryEscape(evil())
 	for _, query := range []string{"", "as=table", "member=" + name + "&find=" + name + "&all=" + name} {
-		staysText(t, render(t, v, query))
+		checkEscaped(t, render(t, v, query))
 	}
 }
 
-func staysText(t *testing.T, page []byte) {
+func checkEscaped(t *testing.T, page []byte) {
 	t.Helper()
 	all := elements(t, page)
 	if n := len(all["script"]); n != 1 || attr(all["script"][0], "src") != "page.js" || text(all["script"][0]) != "" {
@@ -190,7 +190,7 @@ func TestPageHasNoExternalResources(t *testing.T) {
 		for _, n := range all[tag] {
 			to := attr(n, "href") + attr(n, "src")
 			if attr(n.Parent.Parent, "id") == "old" && strings.HasSuffix(to, ":80/backhand/") {
-				continue // the map of another
+				continue // link to another agent's status page
 			}
 			if strings.Contains(to, ":") || strings.HasPrefix(to, "/") {
 				t.Errorf("<%s> points to %q, want a path relative to the page", tag, to)
@@ -198,17 +198,17 @@ func TestPageHasNoExternalResources(t *testing.T) {
 		}
 	}
 	if len(all["style"]) > 0 {
-		t.Error("inline style, which the policy forbids")
+		t.Error("the page has an inline style, which the Content-Security-Policy forbids")
 	}
 }
 
 func TestTableIsAccessibleToScreenReaders(t *testing.T) {
-	theTablesCanBeHeard(t, NewView(seedCluster(), seedInfo(), now))
+	checkTablesAccessible(t, NewView(seedCluster(), seedInfo(), now))
 	s, info := farmsCluster()
-	theTablesCanBeHeard(t, NewView(s, info, now))
+	checkTablesAccessible(t, NewView(s, info, now))
 }
 
-func theTablesCanBeHeard(t *testing.T, v View) {
+func checkTablesAccessible(t *testing.T, v View) {
 	t.Helper()
 	all := elements(t, render(t, v, "as=table"))
 	if len(all["table"]) != len(all["caption"]) {
@@ -222,7 +222,7 @@ func theTablesCanBeHeard(t *testing.T, v View) {
 	for _, tr := range all["tr"] {
 		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).label()
 		if state != "" && !strings.Contains(text(tr), state) && !strings.Contains(text(tr), condition) {
-			t.Errorf("row %q is %s by colour only", attr(tr, "data-name"), state)
+			t.Errorf("row %q shows the state %s only by colour", attr(tr, "data-name"), state)
 		}
 	}
 }
@@ -281,8 +281,8 @@ func TestRenderErrorReturnsNoPartialPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// An id that is too short makes the template fail in the middle.
+	// An ID that is too short makes the template fail partway.
 	if body, err := (page{cachedView: &cachedView{}}).render(tmpl); err == nil || body != nil {
-		t.Errorf("%d bytes, error %v", len(body), err)
+		t.Errorf("got %d bytes, error %v; want only an error", len(body), err)
 	}
 }

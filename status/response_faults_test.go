@@ -35,12 +35,12 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 		`backhand_answer_faults_total{farm="web",kind="bare_lf",member="app02",result="refused"} 1`,
 	} {
 		if !strings.Contains(text, "\n"+line+"\n") {
-			t.Errorf("no %s", line)
+			t.Errorf("the metrics lack %s", line)
 		}
 	}
 }
 
-// Each member of whose answers something was wrong within the last hour is a finding, with what is to be done.
+// Each member with a faulty response in the last hour gets a finding with a remedy.
 func TestResponseFaultsBecomeFindings(t *testing.T) {
 	s, info := seedSource()
 	now := fixed()
@@ -66,7 +66,7 @@ func TestResponseFaultsBecomeFindings(t *testing.T) {
 	}
 }
 
-// Names come from the network: neither the counts nor the findings grow without end.
+// Member names come from the network, so both the counters and the findings must be limited.
 func TestResponseFaultsAreBounded(t *testing.T) {
 	m := seedMetrics()
 	for i := range 3 * maxFaultCounters {

@@ -13,7 +13,7 @@ import (
 
 func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 	v := evilView()
-	// As if it had come as JSON from an agent that cleans nothing.
+	// Simulate JSON from an agent that does not sanitize strings.
 	v.Cluster, v.Agent.Name, v.Rows[0].Name, v.Rows[0].Farm, v.Rows[0].Why = evil(), evil(), evil(), evil(), evil()
 	v.Rows[0].Address, v.Rows[0].State = evil(), State(evil())
 	v.States, v.Agent.Version, v.Note, v.Warnings = []Count{{evil(), 1}}, evil(), evil(), []string{evil()}
@@ -39,7 +39,7 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 			}
 		}
 		if n := strings.Count(b.String(), "\n"); width == 0 && n != 45 {
-			t.Errorf("%d lines, want 45: a name broke one", n)
+			t.Errorf("got %d lines, want 45: a name may have added a line break", n)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
 	}
 }
 
-// brokenPipe takes nothing.
+// brokenPipe is a writer that always fails.
 type brokenPipe struct{}
 
 var errPipe = errors.New("broken pipe")
@@ -84,7 +84,7 @@ func (brokenPipe) Write([]byte) (int, error) { return 0, errPipe }
 
 func TestWriteTableReturnsWriteError(t *testing.T) {
 	if err := NewView(seedCluster(), seedInfo(), now).WriteTable(brokenPipe{}, 80); !errors.Is(err, errPipe) {
-		t.Errorf("error is %v", err)
+		t.Errorf("got error %v, want errPipe", err)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// said is a verdict with its first cause.
-func said(v View) string {
+// verdictSummary formats a verdict's level, text and first cause.
+func verdictSummary(v View) string {
 	text := fmt.Sprint(v.Verdict.Level, " ", v.Verdict.Text)
 	if c := v.Verdict.Causes; len(c) > 0 {
 		text += " | " + c[0].subjectText() + ": " + c[0].What
@@ -26,9 +26,9 @@ func TestVerdict(t *testing.T) {
 		do   func(s *stage)
 		want string
 	}{
-		{"nothing happens", func(*stage) {}, "0 Healthy"},
-		{"who drains is not missed", func(s *stage) { s.node("www2").State = node.Draining }, "0 Healthy"},
-		{"nor who has left", func(s *stage) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
+		{"healthy", func(*stage) {}, "0 Healthy"},
+		{"a draining member is not a problem", func(s *stage) { s.node("www2").State = node.Draining }, "0 Healthy"},
+		{"a member that left is not a problem", func(s *stage) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 Healthy"},
 		{"a node dies", func(s *stage) { s.silent["www2"] = true }, "1 Serving requests, but www2 is silent | www2: no beats received"},
 		{"an origin dies", func(s *stage) { s.down("www2", "refused") }, "1 Serving requests, but www2 is down | www2: origin down: refused"},
 		{
@@ -40,22 +40,22 @@ func TestVerdict(t *testing.T) {
 			"all drain", func(s *stage) { all(func(n string) { s.node(n).State = node.Draining }) },
 			"2 No member of web is available | www1, www2, www3: accepts no new requests",
 		},
-		{"a route leads nowhere", func(s *stage) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
-		{"a farm that is off has a forward", func(s *stage) {
+		{"a route to an unknown farm", func(s *stage) { s.info.Routes[0].Farm = "wbe" }, "2 No member of wbe is available | wbe: the farm has no members"},
+		{"a farm that is off has a fallback", func(s *stage) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
-		{"an origin gives errors", func(s *stage) {
+		{"an origin returns errors", func(s *stage) {
 			s.work("www3", 20, 6)
 			s.clients("lb", "web", 60, 6, usual).Blamed = "www3"
 		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
-		{"a few", func(s *stage) { s.clients("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
-		{"others make up for them", func(s *stage) { s.work("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
-		{"only another front's clients get errors, from a physical that only it knows", func(s *stage) {
+		{"a few errors", func(s *stage) { s.clients("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
+		{"origin errors do not reach clients", func(s *stage) { s.work("www3", 20, 6) }, "1 Serving requests, but www3 is failing | www3: fails requests"},
+		{"errors on another front from a physical that only it knows", func(s *stage) {
 			c := s.clients("www1", "reports", 5, 5, usual)
 			c.Blamed, c.Reason = "app01", "timeout"
 		}, "2 All requests to reports are failing | app01: times out"},
-		{"they get none", func(s *stage) { s.clients("www1", "reports", 5, 0, usual) }, "0 Healthy"},
-		{"a dead front's clients are not said to be served", func(s *stage) {
+		{"traffic without errors on another front", func(s *stage) { s.clients("www1", "reports", 5, 0, usual) }, "0 Healthy"},
+		{"a dead front is not reported as serving requests", func(s *stage) {
 			s.add("lb2")
 			s.play(1).silent["lb2"] = true
 		}, "1 lb2 is silent | lb2: no beats received"},
@@ -65,19 +65,19 @@ func TestVerdict(t *testing.T) {
 			s.node("lb").Traffic = nil
 		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
-			"it gets slow", func(s *stage) { s.clients("lb", "web", 60, 0, time.Second) },
+			"slow responses", func(s *stage) { s.clients("lb", "web", 60, 0, time.Second) },
 			"1 Serving requests, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
-		{"users stay away", func(s *stage) { s.clients("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
-		{"it is deaf", func(s *stage) {
+		{"low traffic", func(s *stage) { s.clients("lb", "web", 2, 0, usual) }, "1 Traffic is unusually low | : 2.0/s, usually 60/s"},
+		{"agent receives no beats", func(s *stage) {
 			s.info.Findings = []Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 lb receives no beats | : all fell silent"},
-		{"an old agent", func(s *stage) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
+		{"an old agent does not count traffic", func(s *stage) { s.node("www1").Counts = false }, "0 Healthy, but some traffic is not counted"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newStage(3).play(150)
 			tt.do(s)
-			if got := said(s.play(12).view()); got != tt.want {
+			if got := verdictSummary(s.play(12).view()); got != tt.want {
 				t.Errorf("\n got %s\nwant %s", got, tt.want)
 			}
 		})
@@ -88,16 +88,16 @@ func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	s := newStage(3).play(5)
 	s.clients("lb", "web", 60, 30, time.Millisecond)
 	if v := s.view(); v.Verdict.Level != LevelErrors || !v.ErrorFree.IsZero() {
-		t.Errorf("before the next look: %s", said(v))
+		t.Errorf("before the next sample: got %s, want LevelErrors", verdictSummary(v))
 	}
 	began := s.play(1).now
 	s.play(19).clients("lb", "web", 60, 0, time.Millisecond)
-	if v := s.play(30).view(); !strings.HasPrefix(said(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
-		t.Errorf("%s, since %v", said(v), v.Verdict.Since)
+	if v := s.play(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Requests to web failed recently") || !v.Verdict.Since.Equal(began) {
+		t.Errorf("%s, since %v", verdictSummary(v), v.Verdict.Since)
 	}
 	v := s.play(1).view()
-	if said(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
-		t.Errorf("%s, history %v, no errors since %v", said(v), v.History, v.ErrorFree)
+	if verdictSummary(v) != "0 Healthy" || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
+		t.Errorf("%s, history %v, no errors since %v", verdictSummary(v), v.History, v.ErrorFree)
 	}
 	if e := v.Events; len(e) != 1 || e[0].State != eventStateErrors || e[0].durationText(s.now) != "for 20 s" {
 		t.Errorf("events: %+v", e)
@@ -111,8 +111,8 @@ func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
 	if v := s.view(); v.Verdict.Text != "lb has stale data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="few old"`) {
 		t.Errorf("%+v", v.Verdict)
 	}
-	if v := s.play(1).view(); said(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
-		t.Errorf("%s, %v, %v", said(v), v.Events, v.History)
+	if v := s.play(1).view(); verdictSummary(v) != "0 Healthy" || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
+		t.Errorf("%s, %v, %v", verdictSummary(v), v.Events, v.History)
 	}
 }
 
@@ -123,9 +123,9 @@ func TestSpareMembers(t *testing.T) {
 		busy  float64
 		want  int
 	}{
-		{"never the last", []float64{4, 4, 4}, 0, 2},
-		{"half busy is not enough for half", []float64{4, 4, 4, 4}, 0.5, 1},
-		{"the largest goes first", []float64{4, 4, 32}, 0.25, 0},
+		{"the last member is never spare", []float64{4, 4, 4}, 0, 2},
+		{"half load cannot spare half the members", []float64{4, 4, 4, 4}, 0.5, 1},
+		{"assumes that the largest member fails", []float64{4, 4, 32}, 0.25, 0},
 	} {
 		s := newStage(len(tt.slots))
 		for i, n := range s.nodes[1:] {
@@ -134,7 +134,7 @@ func TestSpareMembers(t *testing.T) {
 		}
 		v := s.play(1).view()
 		if f := v.AllFarms[0]; *f.Spare != tt.want || *f.Busy != tt.busy || (len(v.Outlook) > 0) != (tt.want == 0) {
-			t.Errorf("%s: could lose %d at %v; outlook %v", tt.name, *f.Spare, *f.Busy, v.Outlook)
+			t.Errorf("%s: got %d spare members at busy %v, outlook %v; want %d", tt.name, *f.Spare, *f.Busy, v.Outlook, tt.want)
 		}
 	}
 	s := newStage(2)

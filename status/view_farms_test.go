@@ -26,7 +26,7 @@ func forwardTo(to string) node.Forward {
 
 func before(d time.Duration) time.Time { return now.Add(-d) }
 
-// pushed returns statistics that came two seconds ago: a name and a value each.
+// pushed returns statistics from name-value pairs, received two seconds ago.
 func pushed(figures ...any) []node.Stat {
 	var out []node.Stat
 	for i := 0; i < len(figures); i += 2 {
@@ -35,7 +35,8 @@ func pushed(figures ...any) []node.Stat {
 	return out
 }
 
-// farmsParts are of a cluster with physicals in each of the states, farms that forward, and one that is off.
+// farmsParts returns a cluster with physicals in each state, farms with fallbacks, and a farm that
+// is off.
 func farmsParts() node.Parts {
 	www1 := aNode(2, "www1", "web")
 	www1.Services[0].Pushed = []node.Stat{{Name: "sessions", Value: 12}}
@@ -114,28 +115,28 @@ func TestPhysicalState(t *testing.T) {
 		why      string
 		words    string
 	}{
-		{"one of whom nobody says anything is up", node.Standing{}, time.Time{}, Up, "", "on, up, in"},
+		{"default is up", node.Standing{}, time.Time{}, Up, "", "on, up, in"},
 		{"off", node.Standing{Off: true}, now, Off, "taken out of service", "off, up, in"},
-		{"with the reason", node.Standing{Off: true, Why: "disks"}, now, Off, "taken out of service (disks)", "off, up, in"},
+		{"off with a reason", node.Standing{Off: true, Why: "disks"}, now, Off, "taken out of service (disks)", "off, up, in"},
 		{
-			"and since when",
+			"off with a reason and a duration",
 			node.Standing{Off: true, Why: "disks", Since: before(3 * time.Minute)},
 			now,
 			Off, "taken out of service (disks, for 3 min)", "off, up, in",
 		},
-		{"it drains", node.Standing{Drain: true}, now, Draining, "accepts no new requests", "drain, up, in"},
+		{"draining", node.Standing{Drain: true}, now, Draining, "accepts no new requests", "drain, up, in"},
 		{
-			"it drains, and why, and is not well",
+			"draining with a reason and down",
 			node.Standing{Drain: true, Down: true, Why: "update", Since: before(3 * time.Minute)},
 			now,
 			Draining, "accepts no new requests (update, for 3 min); unhealthy", "drain, down, in",
 		},
-		{"since when alone", node.Standing{Down: true, Since: before(time.Second)}, now, Down, "unhealthy (for 1.0 s)", "on, down, in"},
-		{"a time to come is now", node.Standing{Down: true, Since: before(-time.Hour)}, now, Down, "unhealthy (for 0.0 s)", "on, down, in"},
+		{"duration without a reason", node.Standing{Down: true, Since: before(time.Second)}, now, Down, "unhealthy (for 1.0 s)", "on, down, in"},
+		{"future time counts as now", node.Standing{Down: true, Since: before(-time.Hour)}, now, Down, "unhealthy (for 0.0 s)", "on, down, in"},
 		{"out", node.Standing{Out: true}, before(12 * time.Second), Out, "no statistics for 12 s", "on, up, out"},
-		{"out from the first", node.Standing{Out: true}, time.Time{}, Out, "no statistics received", "on, up, out"},
+		{"out without any statistics", node.Standing{Out: true}, time.Time{}, Out, "no statistics received", "on, up, out"},
 		{
-			"all of them, of which off gives the word",
+			"off takes precedence over down and out",
 			node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"},
 			before(12 * time.Second),
 			Off, "taken out of service (scrapped); unhealthy; no statistics for 12 s", "off, down, out",
@@ -181,8 +182,8 @@ func TestOffOrDownFarm(t *testing.T) {
 		standing node.Standing
 		state    State
 		why      string
-		member   string // why of its member
-		routed   string // the farm of a route
+		member   string // expected Why of its members
+		routed   string // expected farm label of the route
 	}{
 		{"on and up", node.Standing{}, Up, "", "", "web"},
 		{
@@ -192,10 +193,10 @@ func TestOffOrDownFarm(t *testing.T) {
 			"its farm is off (night, for 60 s)", "web (off)",
 		},
 		{"down", node.Standing{Down: true}, Down, "", "its farm is down", "web (down)"},
-		{"off goes before down", node.Standing{Off: true, Down: true, Why: "x"}, Off, "x", "its farm is off (x)", "web (off)"},
+		{"off takes precedence over down", node.Standing{Off: true, Down: true, Why: "x"}, Off, "x", "its farm is off (x)", "web (off)"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			others, www2 := new(node.Others), aNode(3, "www2", "web") // not listed one by one
+			others, www2 := new(node.Others), aNode(3, "www2", "web") // counted but not listed
 			others.Add(www2, www2.Services, now)
 			v := NewView(node.NewSnapshot(node.Parts{
 				Taken: now, Self: id(1), Live: node.NewLiveSet(), Nodes: []*node.Node{aNode(2, "www1", "web")}, Others: others,
@@ -217,20 +218,20 @@ func TestOffOrDownFarm(t *testing.T) {
 	}
 }
 
-// A farm that only strangers announce is no farm of the file's.
+// A farm that only forged nodes announce is not in the configuration and gets no FarmView.
 func TestWhichFarmsGetAFarmView(t *testing.T) {
-	told := func(s *node.Snapshot) []string {
+	farmViews := func(s *node.Snapshot) []string {
 		var names []string
 		for _, f := range NewView(s, seedInfo(), now).Farms {
 			names = append(names, f.Name)
 		}
 		return names
 	}
-	if got := told(beset(crowd(100, "forged")...)); !slices.Equal(got, []string{"reports"}) {
-		t.Errorf("there is something to say of %q", got)
+	if got := farmViews(clusterWithForged(crowd(100, "forged")...)); !slices.Equal(got, []string{"reports"}) {
+		t.Errorf("got farm views %q, want only reports", got)
 	}
-	if got := told(node.NewSnapshot(farmsParts())); !slices.Equal(got, []string{"batch", "reports", "spare"}) {
-		t.Errorf("there is something to say of %q", got)
+	if got := farmViews(node.NewSnapshot(farmsParts())); !slices.Equal(got, []string{"batch", "reports", "spare"}) {
+		t.Errorf("got farm views %q, want batch, reports and spare", got)
 	}
 }
 
@@ -248,11 +249,10 @@ func TestFarmsAreLimited(t *testing.T) {
 		t.Errorf("%v, %s", err, b.String())
 	}
 	if page := render(t, v, ""); !bytes.Contains(page, []byte("3 more farms are not shown")) {
-		t.Error("the page does not say so")
+		t.Error("the page does not mention the omitted farms")
 	}
 }
 
-// The page has room for a few statistics; a program reads all of them.
 func TestStatsAreTruncatedOnPageButNotInJSON(t *testing.T) {
 	p := physical("web", "app01", "http://h/")
 	for i := range node.MaxStats {
@@ -264,7 +264,7 @@ func TestStatsAreTruncatedOnPageButNotInJSON(t *testing.T) {
 	}
 	page := string(render(t, v, "member=app01"))
 	if !strings.Contains(page, ">s00 0, s01 1, s02 2, s03 3, 60 more<") || strings.Contains(page, "s04") {
-		t.Error("the page shows others")
+		t.Error("the page does not show exactly the first four statistics")
 	}
 	text, err := json.Marshal(v.Rows[0].Stats)
 	if err != nil || strings.Count(string(text), `"name":"s`) != node.MaxStats || !strings.Contains(string(text), `{"name":"s63","value":63,"age_seconds":63}`) {
@@ -286,7 +286,6 @@ func TestPhysicalAgeIsStatsAge(t *testing.T) {
 	}
 }
 
-// One physical that two farms list is one, with one set of states.
 func TestPhysicalInSeveralFarmsCountsOnce(t *testing.T) {
 	v := NewView(node.NewSnapshot(farmsParts()), Info{}, now)
 	if v.Physicals != 7 {
@@ -307,7 +306,6 @@ func TestFormatStatValue(t *testing.T) {
 	}
 }
 
-// Passwords of the file are nobody's business.
 func TestForwardsAreShownWithoutPasswords(t *testing.T) {
 	s, info := farmsCluster()
 	v := NewView(s, info, now)
@@ -316,13 +314,13 @@ func TestForwardsAreShownWithoutPasswords(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all := string(render(t, v, "")) + string(text); strings.Contains(all, "secret") || !strings.Contains(all, "sorry.example.org/app02?x=1") {
-		t.Error("the password of a forward is shown, or the forward is not")
+		t.Error("want the fallback URL shown without its password")
 	}
 }
 
 func TestStatSeriesAreLimited(t *testing.T) {
 	p := node.Parts{Taken: now, Self: id(1), Live: node.NewLiveSet()}
-	for n := range 200 { // their names are sorted before all others
+	for n := range 200 { // these names sort before all others
 		peer := aNode(0, fmt.Sprintf("!%d", n), "web")
 		peer.ID, peer.Addr = node.ID{0: 0xff, 1: byte(n)}, crowd(n + 1)[n].Addr
 		for i := range node.MaxFarmStats {
@@ -344,7 +342,7 @@ func TestStatSeriesAreLimited(t *testing.T) {
 		`backhand_member_stat{farm="web",id="",member="app01",stat="queue"} 7`,
 	} {
 		if !strings.Contains(text, "\n"+want+"\n") {
-			t.Errorf("no %s", want)
+			t.Errorf("the metrics lack %s", want)
 		}
 	}
 }
@@ -364,6 +362,6 @@ func TestStatSeriesAreLimitedAcrossMembers(t *testing.T) {
 		t.Errorf("%d series, want %d", n, maxStatSeries)
 	}
 	if n := testutil.CollectAndCount(c, "backhand_member_off"); n != 100 {
-		t.Errorf("%d physicals are on or off, want 100", n)
+		t.Errorf("got %d backhand_member_off series, want 100", n)
 	}
 }

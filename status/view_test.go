@@ -24,29 +24,29 @@ func TestMemberState(t *testing.T) {
 		state  State
 		why    string
 	}{
-		{"a node that is heard and ready is up", func(*node.Node, *node.Service) {}, Up, ""},
-		{"six beats that are missed are borne", func(n *node.Node, _ *node.Service) { n.Heard = now.Add(-6600 * time.Millisecond) }, Up, ""},
+		{"live and ready", func(*node.Node, *node.Service) {}, Up, ""},
+		{"six missed beats are tolerated", func(n *node.Node, _ *node.Service) { n.Heard = now.Add(-6600 * time.Millisecond) }, Up, ""},
 		{
-			"more than six are not", func(n *node.Node, _ *node.Service) { n.Heard = now.Add(-6700 * time.Millisecond) },
+			"more than six missed beats", func(n *node.Node, _ *node.Service) { n.Heard = now.Add(-6700 * time.Millisecond) },
 			Stale, "silent for 6.7 s",
 		},
 		{
-			"the intervals are the node's own",
+			"uses the node's own interval",
 			func(n *node.Node, _ *node.Service) { n.Heard, n.Interval = now.Add(-50*time.Second), 10*time.Second }, Up, "",
 		},
 		{
-			"a sample that was old when it was sent counts",
+			"includes the age of the sample",
 			func(n *node.Node, _ *node.Service) { n.SampleAge = 7 * time.Second }, Stale, "silent for 7.5 s",
 		},
 		{
-			"one that is kept is up, and it is said why",
+			"kept node is up with an explanation",
 			func(n *node.Node, _ *node.Service) { n.Kept, n.Heard = true, now.Add(-time.Minute) }, Up,
 			"silent for 60 s, but kept because this node may not be receiving beats",
 		},
 		{"draining", func(n *node.Node, _ *node.Service) { n.State = node.Draining }, Draining, "accepts no new requests"},
 		{"leaving", func(n *node.Node, _ *node.Service) { n.State = node.Leaving }, Leaving, "shutting down"},
 		{
-			"one that left in good order is not stale",
+			"node that shut down gracefully is not stale",
 			func(n *node.Node, _ *node.Service) { n.State, n.Heard = node.Leaving, now.Add(-time.Minute) },
 			Left, "shut down gracefully",
 		},
@@ -55,9 +55,9 @@ func TestMemberState(t *testing.T) {
 			func(_ *node.Node, s *node.Service) { s.Ready, s.Why = false, "connection \x1b[31mrefused" },
 			Down, "origin down: connection \uFFFD[31mrefused",
 		},
-		{"an origin that is down for no reason", func(_ *node.Node, s *node.Service) { s.Ready = false }, Down, "origin down"},
+		{"an origin that is down without a reason", func(_ *node.Node, s *node.Service) { s.Ready = false }, Down, "origin down"},
 		{
-			"the worst gives the word, and all of it the reason",
+			"worst state wins and all reasons are listed",
 			func(n *node.Node, s *node.Service) {
 				n.Heard, n.State, s.Ready = now.Add(-time.Minute), node.Draining, false
 			},
@@ -113,7 +113,7 @@ func TestRequestSharesArePerFarm(t *testing.T) {
 	for _, r := range v.Rows {
 		sum[r.Farm] += r.Share
 		if r.Name == "www2" && (r.Chosen != 300 || r.Outstanding != 1 || math.Abs(r.Share-300.0/998) > 1e-9) {
-			t.Errorf("www2: chosen %d, under way %d, share %v", r.Chosen, r.Outstanding, r.Share)
+			t.Errorf("www2: got chosen %d, outstanding %d, share %v; want 300, 1, 300/998", r.Chosen, r.Outstanding, r.Share)
 		}
 	}
 	for farm, want := range map[string]float64{"web": 1, "reports": 1, "": 0} {
@@ -148,14 +148,14 @@ func TestRouteRequestsPerBeat(t *testing.T) {
 		herd  string
 		warns bool
 	}{
-		{"the mean over the nodes that are heard, by their own intervals", Route{Farm: "web"}, "7.00", "", false},
-		{"a chain that sorts is warned of", Route{Name: "/", Farm: "web", Sorts: true}, "7.00", "herd", true},
-		{"not up to five", Route{Name: "/", Farm: "few", Sorts: true}, "5.00", "", false},
-		{"most of all where chance would do better", Route{Name: "/", Farm: "much", Sorts: true}, "20.5", "herd much", true},
-		{"a chain that does not sort may have any", Route{Name: "/", Farm: "much"}, "20.5", "", false},
-		{"and so may one that has nobody to choose from", Route{Name: "/", Farm: "one", Sorts: true}, "99.0", "", false},
-		{"a farm without nodes has none", Route{Farm: "reports", Sorts: true}, missingValue, "", false},
-		{"nor has a farm that nobody serves", Route{Farm: "nobody", Sorts: true}, missingValue, "", false},
+		{"mean over live nodes, by their own intervals", Route{Farm: "web"}, "7.00", "", false},
+		{"warns about a sorting chain", Route{Name: "/", Farm: "web", Sorts: true}, "7.00", "herd", true},
+		{"no warning up to five", Route{Name: "/", Farm: "few", Sorts: true}, "5.00", "", false},
+		{"stronger warning when random would do better", Route{Name: "/", Farm: "much", Sorts: true}, "20.5", "herd much", true},
+		{"no warning for a chain that does not sort", Route{Name: "/", Farm: "much"}, "20.5", "", false},
+		{"no warning with a single member", Route{Name: "/", Farm: "one", Sorts: true}, "99.0", "", false},
+		{"no value for a farm without nodes", Route{Farm: "reports", Sorts: true}, missingValue, "", false},
+		{"no value for an unknown farm", Route{Farm: "nobody", Sorts: true}, missingValue, "", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -164,7 +164,7 @@ func TestRouteRequestsPerBeat(t *testing.T) {
 				t.Errorf("K is %s, want %s", got, tt.k)
 			}
 			if got := v.Routes[0].herdingClass(); got != tt.herd {
-				t.Errorf("the page shows it as %q, want %q", got, tt.herd)
+				t.Errorf("herdingClass() = %q, want %q", got, tt.herd)
 			}
 			warns := len(v.Warnings) == 1 && strings.Contains(v.Warnings[0], `route "/"`) && strings.Contains(v.Warnings[0], `use "auto"`)
 			if warns != tt.warns || !warns && len(v.Warnings) > 0 {
@@ -215,11 +215,11 @@ func TestNewViewHasNoSideEffects(t *testing.T) {
 		t.Errorf("a second view differs:\n%s", d)
 	}
 	if after := fmt.Sprintf("%+v", s.Nodes[2].Services); after != before {
-		t.Errorf("was %s, is %s", before, after)
+		t.Errorf("NewView modified the snapshot: was %s, now %s", before, after)
 	}
 }
 
-// drawCluster returns any cluster that a snapshot can be made of, with any names.
+// drawCluster returns the snapshot of an arbitrary cluster with arbitrary names.
 func drawCluster(t *rapid.T) *node.Snapshot {
 	farm := rapid.SampledFrom([]string{"a", "b", "c"})
 	var nodes []*node.Node
@@ -260,16 +260,16 @@ func drawCluster(t *rapid.T) *node.Snapshot {
 	return s
 }
 
-// drawStanding returns what may be said of a physical or a farm, most often nothing.
+// drawStanding returns an arbitrary state for a physical or a farm, most often the default.
 func drawStanding(t *rapid.T) node.Standing {
 	said := rapid.IntRange(0, 9).Draw(t, "said")
 	return node.Standing{Off: said == 1 || said == 2, Drain: said == 4, Down: said == 2 || said == 3, Why: rapid.SampledFrom([]string{"", "disks", evil()}).Draw(t, "why")}
 }
 
-// key tells rows of one farm apart: ids are unique among nodes, names among physicals.
+// key identifies a row within a farm. IDs are unique among nodes, and names among physicals.
 func key(id, name string) string { return id + "/" + name }
 
-// chosenFrom returns what chains of the farm start from, by the very function that the proxy calls.
+// chosenFrom returns the keys of the farm's candidates, using the same function as the proxy.
 func chosenFrom(f *node.Farm) []string {
 	out := []string{}
 	for _, m := range candidacy.AppendCandidates(nil, &candidacy.Request{Now: now, Farm: f}, nil) {
@@ -302,7 +302,7 @@ func TestViewCandidatesMatchSnapshot(t *testing.T) {
 			}
 			slices.Sort(shown)
 			if d := cmp.Diff(chosenFrom(f), shown); d != "" {
-				t.Fatalf("farm %s, may be chosen (-), shown as candidates (+):\n%s", f.Name, d)
+				t.Fatalf("farm %s (-candidates +shown as candidates):\n%s", f.Name, d)
 			}
 		}
 		rows, idle := len(v.Rows), 0
@@ -312,7 +312,7 @@ func TestViewCandidatesMatchSnapshot(t *testing.T) {
 			}
 		}
 		if rows != members+idle {
-			t.Fatalf("%d rows of %d members and %d nodes that serve nothing", rows, members, idle)
+			t.Fatalf("got %d rows for %d members and %d nodes without farms", rows, members, idle)
 		}
 	})
 }
@@ -335,7 +335,7 @@ func TestUnreachableCandidatesAreShownAsLast(t *testing.T) {
 				}
 			}
 			if late != shown {
-				t.Fatalf("farm %s: %d are put last, %d are shown so", f.Name, late, shown)
+				t.Fatalf("farm %s: %d members are unreachable, but %d are shown as last", f.Name, late, shown)
 			}
 		}
 	})

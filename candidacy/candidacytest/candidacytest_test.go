@@ -34,7 +34,7 @@ func TestClusterParsesNodeAttributes(t *testing.T) {
 		t.Errorf("candidates: %s, want %s", got, want)
 	}
 	if f.Self == nil || f.Self.Name != "www1" || f.Self.HostPort() != "10.58.4.1:8080" {
-		t.Errorf("self is %+v", f.Self)
+		t.Errorf("got Self %+v, want www1 at 10.58.4.1:8080", f.Self)
 	}
 	www2 := Member(f, "www2")
 	if got, want := www2.Age(Now()), 7200*time.Millisecond; got != want {
@@ -44,11 +44,11 @@ func TestClusterParsesNodeAttributes(t *testing.T) {
 		t.Errorf("www2 is %+v", www2.Node)
 	}
 	if addr, _ := www2.Addr(); addr.String() != "10.0.0.1" {
-		t.Errorf("address %v, want that of the first line", addr)
+		t.Errorf("got address %v, want 10.0.0.1 for the first line", addr)
 	}
 	www5, app1 := Member(f, "www5"), Member(f, "app1")
 	if www5.Live.Outstanding() != 2 || !www5.Live.Unreachable(Now()) || www2.Live.Unreachable(Now()) {
-		t.Error("www5 alone has two requests under way and is unreachable")
+		t.Error("want www5 unreachable with 2 outstanding requests, and www2 reachable")
 	}
 	if app1.HostPort() != "app1:8080" || app1.Live.Outstanding() != 1 {
 		t.Errorf("app1 is %+v", app1)
@@ -72,30 +72,30 @@ func TestClusterParsesLiveState(t *testing.T) {
 		t.Errorf("memory %v, service %+v", used, www1.Service)
 	}
 	if f.Fastest != 100 || f.HighWater != 8 || f.Fronts != 2 {
-		t.Errorf("fastest %v, mark %v, %d fronts", f.Fastest, f.HighWater, f.Fronts)
+		t.Errorf("got Fastest %v, HighWater %v, Fronts %d; want 100, 8, 2", f.Fastest, f.HighWater, f.Fronts)
 	}
-	heard := func(m *node.Member) string { // mu is kept roughly
+	heard := func(m *node.Member) string { // Mu is stored with limited precision
 		h := m.Live.LastHeard()
 		return fmt.Sprintf("%v/%v/%.3f@%v", h.InFlight, h.Slots, h.Mu, h.Own)
 	}
 	if got := heard(www2); got != "7/4/10.000@2" || www2.Live.Outstanding() != 3 || www2.Live.LastHeard().At != Now().UnixNano() {
-		t.Errorf("heard %s, %d under way", got, www2.Live.Outstanding())
+		t.Errorf("got report %s, %d outstanding; want 7/4/10.000@2, 3", got, www2.Live.Outstanding())
 	}
 	if l := www2.Live; l.Predicted(1) != 2 || l.Pending(Now(), time.Second) != 1 || l.Latency() != 20*time.Millisecond {
-		t.Errorf("%d predicted, %d failed, latency %v", l.Predicted(1), l.Pending(Now(), time.Second), l.Latency())
+		t.Errorf("got %d predicted, %d errors, latency %v; want 2, 1, 20ms", l.Predicted(1), l.Pending(Now(), time.Second), l.Latency())
 	}
 	if s := www2.Service; s.Arrivals != 30 || s.Average != 2.5 {
 		t.Errorf("service %+v", s)
 	}
 	if got := heard(www3); got != "7.5/2/20.000@0" || www3.Live.Outstanding() != 0 {
-		t.Errorf("heard %s", got)
+		t.Errorf("got report %s, want 7.5/2/20.000@0", got)
 	}
 	if got := heard(app1); app1.Slots() != 8 || got != "1/8/0.000@0" {
-		t.Errorf("%v slots, heard %s", app1.Slots(), got)
+		t.Errorf("got %v slots, report %s; want 8, 1/8/0.000@0", app1.Slots(), got)
 	}
 	for m, want := range map[*node.Member]time.Duration{www1: time.Hour, www2: time.Hour, www3: 10 * time.Second, app1: 0} {
 		if got := Now().Sub(m.Live.Since()); got != want {
-			t.Errorf("%s is there for %v, want %v", m.Name, got, want)
+			t.Errorf("%s has been a member for %v, want %v", m.Name, got, want)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestClusterParsesPhysicalsAndFarms(t *testing.T) {
 		t.Errorf("candidates: %s, want %s", got, want)
 	}
 	if got := Names(reports.Candidates); got != "" {
-		t.Errorf("%s may be chosen in a farm that is down", got)
+		t.Errorf("got candidates %s in a farm that is down, want none", got)
 	}
 	ago := func(d time.Duration) time.Time { return Now().Add(-d) }
 	to := func(s string) node.Forward {
@@ -157,13 +157,13 @@ func TestClusterParsesPhysicalsAndFarms(t *testing.T) {
 		t.Errorf("www1: %v, %v; www2: %v", v, ok, www2.Service.Pushed)
 	}
 	if got := www2.HostPort() + " " + at("app1").Host; got != "10.0.0.5:80 10.0.0.2" {
-		t.Errorf("addresses %s: a farm's line is no member's", got)
+		t.Errorf("got addresses %s, want 10.0.0.5:80 10.0.0.2 (farm lines use no address)", got)
 	}
 }
 
 func TestClusterWithoutMembersIsEmpty(t *testing.T) {
 	if f := Cluster(""); f == nil || len(f.Members) > 0 || f.Self != nil {
-		t.Errorf("got %+v", f)
+		t.Errorf("got %+v, want an empty farm", f)
 	}
 }
 
@@ -189,45 +189,45 @@ func TestClusterPanicsOnInvalidText(t *testing.T) {
 func TestFieldsReadAllCookiesAndArguments(t *testing.T) {
 	f := Fields{Cookie: []string{"a=1; b=2", "a=3"}, Args: "a=4&a=5", Fields: http.Header{"X-A": {"6", "7"}}}
 	if got := f.AppendCookies(nil, "a"); !slices.Equal(got, []string{"1", "3"}) {
-		t.Errorf("cookies %q", got)
+		t.Errorf("got cookies %q, want 1 and 3", got)
 	}
 	if got := f.AppendHeader(nil, "x-a"); !slices.Equal(got, []string{"6", "7"}) {
-		t.Errorf("fields %q", got)
+		t.Errorf("got header values %q, want 6 and 7", got)
 	}
 	if got := f.AppendHeader(nil, "cookie"); !slices.Equal(got, f.Cookie) {
-		t.Errorf("Cookie fields %q", got)
+		t.Errorf("got Cookie headers %q, want %q", got, f.Cookie)
 	}
 	if got := f.AppendQuery(nil, "a"); !slices.Equal(got, []string{"4", "5"}) {
-		t.Errorf("arguments %q", got)
+		t.Errorf("got query values %q, want 4 and 5", got)
 	}
 }
 
-// A check that finds nothing is worth nothing: each of these steps breaks a promise in some cluster.
+// Each of these steps violates the Func contract for some cluster, and Check must notice.
 func TestCheckDetectsContractViolations(t *testing.T) {
 	runs := 0
 	for _, row := range []struct {
 		name, want string
 		run        candidacy.Func
 	}{
-		{"a member that was no candidate", "was not a candidate", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"returns a non-candidate", "was not a candidate", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm == nil {
 				return in
 			}
 			return req.Farm.Members
 		}},
-		{"a member twice", "appears twice in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"returns a member twice", "appears twice in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			return append(in, in...)
 		}},
-		{"a member that is nil", "nil member in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"returns a nil member", "nil member in the result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			return append(in, nil)
 		}},
-		{"a figure that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"modifies live metrics", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				m.Live.Start()
 			}
 			return in
 		}},
-		{"a service that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"modifies a service", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				if m.Service != nil {
 					m.Service.Busy++
@@ -235,7 +235,7 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"a statistic that was changed", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"modifies a statistic", "modified its read-only input", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			for _, m := range in {
 				if m.Physical != nil && len(m.Physical.Stats) > 0 {
 					m.Physical.Stats[0].Value++
@@ -243,7 +243,7 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"a physical that was put back in service", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"modifies the state of a physical", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm == nil {
 				return in
 			}
@@ -254,17 +254,17 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 			}
 			return in
 		}},
-		{"the farm's own list that was sorted", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"reorders the farm's candidates", "modified its read-only input", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			if req.Farm != nil {
 				slices.Reverse(req.Farm.Candidates)
 			}
 			return in
 		}},
-		{"chance from elsewhere", "same seed, different result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
+		{"is not deterministic", "same seed, different result", func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 			runs++
 			return in[:min(len(in), runs%2)]
 		}},
-		{"a request that was changed", "changed the request", func(req *candidacy.Request, in []*node.Member) []*node.Member {
+		{"modifies the request", "changed the request", func(req *candidacy.Request, in []*node.Member) []*node.Member {
 			req.Host = "elsewhere"
 			return in
 		}},
@@ -278,7 +278,7 @@ func TestCheckDetectsContractViolations(t *testing.T) {
 				}
 			}
 			if !strings.Contains(seen, row.want) {
-				t.Errorf("the check says %q, want %q", seen, row.want)
+				t.Errorf("got error %q, want %q", seen, row.want)
 			}
 		})
 	}
@@ -295,7 +295,7 @@ func TestCheckAllowsPermittedAdditions(t *testing.T) {
 	draining := add(func(f *node.Farm) *node.Member { return f.Draining[0] })
 	inFarm := testCase{cluster: "self www1\nwww2\nfarm web off"}
 	if err := inFarm.check(self, contract{mayAddSelf: true}); err == nil {
-		t.Error("self may be added to a farm that is off")
+		t.Error("check allowed adding self to a farm that is off")
 	}
 	for _, row := range []struct {
 		name     string
@@ -303,14 +303,14 @@ func TestCheckAllowsPermittedAdditions(t *testing.T) {
 		promises contract
 		fine     bool
 	}{
-		{"self, which it may", self, contract{mayAddSelf: true}, true},
-		{"self, which it may not", self, contract{mayAddDraining: true}, false},
-		{"a draining member, which it may", draining, contract{mayAddDraining: true}, true},
-		{"a draining member, which it may not", draining, contract{mayAddSelf: true}, false},
+		{"adds self, allowed", self, contract{mayAddSelf: true}, true},
+		{"adds self, not allowed", self, contract{mayAddDraining: true}, false},
+		{"adds a draining member, allowed", draining, contract{mayAddDraining: true}, true},
+		{"adds a draining member, not allowed", draining, contract{mayAddSelf: true}, false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if err := c.check(row.step, row.promises); (err == nil) != row.fine {
-				t.Errorf("the check says %v", err)
+				t.Errorf("got error %v, want success = %v", err, row.fine)
 			}
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The scenarios that come along can be read, and played: here for a moment only.
+// Every example scenario parses and runs. The runs are shortened.
 func TestExamples(t *testing.T) {
 	lab.Long(t)
 	files, err := filepath.Glob("../../contrib/examples/*.toml")
@@ -25,7 +25,7 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(string(text), "\n[[policy]]") {
-			continue // an agent's file
+			continue // an agent configuration, not a scenario
 		}
 		found++
 		t.Run(filepath.Base(f), func(t *testing.T) {
@@ -35,18 +35,18 @@ func TestExamples(t *testing.T) {
 			}
 			s.Seeds, s.WarmUp, s.Measure = s.Seeds[:1], 0, 100*time.Millisecond
 			s.Fronts.Count, s.Work.Mean, s.Gossip.Interval = s.Fronts.Count[:1], s.Work.Mean[len(s.Work.Mean)-1:], s.Gossip.Interval[:1]
-			rep := play(t, s)
+			rep := runScenario(t, s)
 			if err := rep.WriteTable(io.Discard); err != nil || len(rep.Rows) != len(s.cases())*len(s.Policies) {
-				t.Errorf("there are %d rows, %v", len(rep.Rows), err)
+				t.Errorf("got %d rows, error %v; want one row per case and policy", len(rep.Rows), err)
 			}
 		})
 	}
 	if found < 4 {
-		t.Errorf("there are %d scenarios, want at least 4", found)
+		t.Errorf("found %d scenarios, want at least 4", found)
 	}
 }
 
-// The herd, and its cure, as herd.toml shows them: shorter, and one front less.
+// A shortened run of herd.toml with 10 fronts: the classic chain herds, and auto does not.
 func TestAutoAvoidsHerding(t *testing.T) {
 	lab.Long(t)
 	text, err := os.ReadFile("../../contrib/examples/herd.toml")
@@ -56,13 +56,13 @@ func TestAutoAvoidsHerding(t *testing.T) {
 	s := scenario(t, string(text))
 	s.WarmUp, s.Measure, s.Fronts.Count = 4*time.Second, 3*time.Second, []int{10}
 	means := map[string]float64{}
-	for _, r := range play(t, s).Rows {
+	for _, r := range runScenario(t, s).Rows {
 		means[r.Policy] = r.Mean
 	}
 	if herd, chance := means["seed chain"], means["random"]; herd < 10*chance {
-		t.Errorf("the seed chain has a mean of %.0f ms, chance %.0f: where is the herd?", herd, chance)
+		t.Errorf("classic chain: got mean %.0f ms, want at least 10 times that of random (%.0f ms)", herd, chance)
 	}
 	if auto, ideal := means["auto"], means["ideal"]; auto > 1.05*ideal {
-		t.Errorf("auto has a mean of %.1f ms, who knows all %.1f", auto, ideal)
+		t.Errorf("auto: got mean %.1f ms, want within 5%% of the ideal (%.1f ms)", auto, ideal)
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A clock for all requests gives each what it would get by itself.
+// The origin uses one clock for all requests. Each must still finish when it would with its own.
 func TestOriginSharesItsSlots(t *testing.T) {
 	const second = int64(time.Second)
 	for _, c := range []struct {
 		name  string
 		fifo  bool
 		slots int
-		works []float64 // that come together
-		want  []float64 // when each is done
+		works []float64 // service times of requests that arrive together
+		want  []float64 // completion times
 	}{
 		{"one slot, two requests: both take twice as long", false, 1, []float64{1, 1}, []float64{2, 2}},
-		{"the shorter one goes, and the other is faster then", false, 1, []float64{1, 3}, []float64{2, 4}},
-		{"with a slot for each, neither notices", false, 2, []float64{1, 3}, []float64{1, 3}},
+		{"the longer request speeds up when the shorter one finishes", false, 1, []float64{1, 3}, []float64{2, 4}},
+		{"one slot per request", false, 2, []float64{1, 3}, []float64{1, 3}},
 		{"three on two slots", false, 2, []float64{1, 1, 2}, []float64{1.5, 1.5, 2.5}},
 		{"first come, first served", true, 1, []float64{1, 3, 1}, []float64{1, 4, 5}},
-		{"two slots, one line", true, 2, []float64{1, 3, 1}, []float64{1, 3, 2}},
+		{"two slots, one queue", true, 2, []float64{1, 3, 1}, []float64{1, 3, 2}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := origin{slots: c.slots, fifo: c.fifo, speed: 1}
@@ -41,7 +41,7 @@ func TestOriginSharesItsSlots(t *testing.T) {
 			}
 			for i := range got {
 				if math.Abs(got[i]-c.want[i]) > 1e-6 {
-					t.Errorf("done at %v, want %v", got, c.want)
+					t.Errorf("got completion times %v, want %v", got, c.want)
 					break
 				}
 			}
@@ -54,14 +54,14 @@ func TestOriginThatSlowsDown(t *testing.T) {
 	o.addRequest(0, &request{work: 2})
 	o.setSpeed(int64(time.Second), 0.25)
 	if got, want := o.nextCompletion(), int64(5*time.Second); got != want {
-		t.Errorf("done at %v, want %v", time.Duration(got), time.Duration(want))
+		t.Errorf("got completion time %v, want %v", time.Duration(got), time.Duration(want))
 	}
 	if lost := o.abortAll(int64(2 * time.Second)); len(lost) != 1 || o.inFlight() != 0 || o.nextCompletion() != never {
-		t.Errorf("%d are lost, %d left", len(lost), o.inFlight())
+		t.Errorf("got %d aborted, %d in flight; want 1, 0 and no pending completion", len(lost), o.inFlight())
 	}
 }
 
-// The queues give what a sorted list would give.
+// The queues return the same order as a sorted list.
 func TestQueues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var q eventHeap
@@ -74,7 +74,7 @@ func TestQueues(t *testing.T) {
 		slices.Sort(times)
 		for i, want := range times {
 			if q.nextTime() != want {
-				t.Fatalf("alarm %d is at %d, want %d", i, q.nextTime(), want)
+				t.Fatalf("event %d is at %d, want %d", i, q.nextTime(), want)
 			}
 			q.pop()
 			m.push(message{at: want})
@@ -84,7 +84,7 @@ func TestQueues(t *testing.T) {
 			}
 		}
 		if q.nextTime() != never {
-			t.Error("there is an alarm too many")
+			t.Error("the heap has an extra event")
 		}
 		n := rapid.IntRange(1, 20).Draw(t, "members")
 		e, at := newCompletionTree(n), make([]int64, n)
@@ -118,7 +118,7 @@ func TestBoundedPareto(t *testing.T) {
 		mean := sum / n
 		cv := math.Sqrt(squares/n-mean*mean) / mean
 		if math.Abs(mean/c.mean-1) > 0.02 || math.Abs(cv/c.cv-1) > 0.05 {
-			t.Errorf("%+v has mean %.4f and cv %.3f", c, mean, cv)
+			t.Errorf("%+v: got mean %.4f and cv %.3f", c, mean, cv)
 		}
 	}
 }
@@ -130,18 +130,18 @@ func TestHistogram(t *testing.T) {
 	}
 	for _, share := range []float64{0.001, 0.5, 0.99, 0.999, 1} {
 		if got := h.quantile(share); math.Abs(got/share-1) > 0.004 {
-			t.Errorf("quantile %v is %v", share, got)
+			t.Errorf("quantile(%v) = %v, want the same within 0.4%%", share, got)
 		}
 	}
 	if got := h.mean(); math.Abs(got-0.5005) > 1e-9 {
 		t.Errorf("mean %v, want 0.5005", got)
 	}
 	if got := new(histogram).quantile(0.5); got != 0 {
-		t.Errorf("the quantile of nothing is %v", got)
+		t.Errorf("quantile of an empty histogram = %v, want 0", got)
 	}
 }
 
-// A rate that changes brings as many requests as it says, when it says.
+// Each step of a varying rate produces the expected number of requests.
 func TestRatesThatChange(t *testing.T) {
 	c := arrivalProcess{rates: []float64{1000, 0, 3000}, stepLength: int64(time.Second), rng: newRandStream(1, 1), nextServiceTime: func() float64 { return 1 }}
 	var counts [6]int
@@ -167,7 +167,7 @@ func TestZipf(t *testing.T) {
 	}
 	for i, want := range []float64{60_000, 30_000, 20_000} {
 		if math.Abs(got[i]-want) > 1000 {
-			t.Errorf("fronts got %v requests", got)
+			t.Errorf("fronts got %v requests, want about 60000, 30000 and 20000", got)
 			break
 		}
 	}

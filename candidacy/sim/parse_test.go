@@ -101,7 +101,7 @@ rival = "c3"
 	}
 }
 
-// All mistakes come at once, each with its place.
+// All errors are reported at once, each with its location.
 func TestParseReportsAllErrors(t *testing.T) {
 	_, err := Parse("bad.toml", `
 sedes   = [1]
@@ -133,7 +133,7 @@ name = "both"
 `, noFiles)
 	var m *Mistakes
 	if !errors.As(err, &m) {
-		t.Fatalf("got %v, want mistakes", err)
+		t.Fatalf("got %v, want *Mistakes", err)
 	}
 	want := `bad.toml:3: measure: is 45, want a duration from 1ms to 24h0m0s, quoted and with a unit
 bad.toml:6: members: slots: is four, want an integer from 1 to 100000
@@ -149,7 +149,7 @@ bad.toml:23: policy 1: chain: step 2: unknown function "byLod"`
 	for line := range strings.Lines(want) {
 		line = strings.TrimSpace(line)
 		if !strings.Contains(got, line) {
-			t.Errorf("%q is not said", line)
+			t.Errorf("error does not contain %q", line)
 		}
 	}
 	for _, more := range []string{
@@ -158,11 +158,11 @@ bad.toml:23: policy 1: chain: step 2: unknown function "byLod"`
 		`bad.toml:2: unknown setting "sedes": remove it; valid settings are antagonist, arrivals, delay`,
 	} {
 		if !strings.Contains(got, more) {
-			t.Errorf("%q is not said", more)
+			t.Errorf("error does not contain %q", more)
 		}
 	}
 	if len(*m) != 13 {
-		t.Errorf("there are %d mistakes, want 13:\n%s", len(*m), got)
+		t.Errorf("got %d errors, want 13:\n%s", len(*m), got)
 	}
 }
 
@@ -172,22 +172,22 @@ func TestParseErrorMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, text, want string }{
-		{"bad syntax has its line", "members.count = 3\n[[policy]\n", "x.toml: line 3: invalid TOML"},
-		{"nobody is compared", "members.count = 3", "no policy is defined"},
-		{"there are no members", "[[policy]]\nrival = 'jsq'", "members: count: is missing"},
-		{"two policies have one name", good + "[[policy]]\nrival = 'jsq'", `policy 2: name: duplicate name "jsq"`},
-		{"a chain is empty", "members.count = 3\n[[policy]]\nchain = []", "policy 1: chain: is empty"},
-		{"a variation that cannot be", "work = {kind = 'pareto', alpha = 5, cv = 9}\n" + good, "work: cv: is 9, want less than"},
-		{"a recording that is not there", "work = {kind = 'recorded', file = 'x'}\n" + good, "work: file: there are no files here"},
-		{"no recording is named", "work = {kind = 'recorded'}\n" + good, "work: file: want a file name"},
+		{"syntax error has a line number", "members.count = 3\n[[policy]\n", "x.toml: line 3: invalid TOML"},
+		{"no policy", "members.count = 3", "no policy is defined"},
+		{"no members", "[[policy]]\nrival = 'jsq'", "members: count: is missing"},
+		{"duplicate policy name", good + "[[policy]]\nrival = 'jsq'", `policy 2: name: duplicate name "jsq"`},
+		{"empty chain", "members.count = 3\n[[policy]]\nchain = []", "policy 1: chain: is empty"},
+		{"impossible variation", "work = {kind = 'pareto', alpha = 5, cv = 9}\n" + good, "work: cv: is 9, want less than"},
+		{"missing recording file", "work = {kind = 'recorded', file = 'x'}\n" + good, "work: file: there are no files here"},
+		{"recording without a file name", "work = {kind = 'recorded'}\n" + good, "work: file: want a file name"},
 		{"too many requests", "measure = '20h'\n[arrivals]\nrate = 1e7\n[members]\ncount = 3\n[[policy]]\nrival = 'jsq'", "a case would have"},
 		{"too long", "measure = '20h'\nwarm_up = '20h'\n" + good, "warm_up and measure add up to 40h0m0s"},
-		{"more members fail than there are", good + "[[failure]]\nkind = 'silent'\nmembers = 4", "failure 1: members: is 4"},
+		{"more failing members than members", good + "[[failure]]\nkind = 'silent'\nmembers = 4", "failure 1: members: is 4"},
 		{"a failure without a kind", good + "[[failure]]\nat = '1s'", "x.toml:4: failure 1: kind: is missing"},
-		{"a value of several lines is at its first", "seeds = [\r\n1,\r\n-2,\r\n]\r\n" + good, "x.toml:1: seeds: is -2"},
-		{"a key within a string is none", "title = '''\ndelay = 1\n'''\ndelay = 2\n" + good, "x.toml:4: delay: is 2"},
-		{"a table that is none", "work = 3\n" + good, "work: want a table"},
-		{"tables that are none", "failure = [3]\n" + good, "failure: want tables"},
+		{"multi-line value is reported at its first line", "seeds = [\r\n1,\r\n-2,\r\n]\r\n" + good, "x.toml:1: seeds: is -2"},
+		{"key inside a string is not matched", "title = '''\ndelay = 1\n'''\ndelay = 2\n" + good, "x.toml:4: delay: is 2"},
+		{"number instead of a table", "work = 3\n" + good, "work: want a table"},
+		{"numbers instead of tables", "failure = [3]\n" + good, "failure: want tables"},
 		{"no values", "seeds = []\n" + good, "seeds: has 0 values"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -201,13 +201,13 @@ func TestParseErrorMessages(t *testing.T) {
 
 func TestRecordings(t *testing.T) {
 	for _, c := range []struct{ name, key, text, want string }{
-		{"a word", "arrivals.trace", "1\nsoon\n", `x:2: "soon" is not a number`},
-		{"too many words", "arrivals.trace", "1 2 3\n", "x:1: found 3 values"},
+		{"not a number", "arrivals.trace", "1\nsoon\n", `x:2: "soon" is not a number`},
+		{"too many values", "arrivals.trace", "1 2 3\n", "x:1: found 3 values"},
 		{"not in order", "arrivals.trace", "2\n1\n", "x:2: the request is earlier than the previous one"},
 		{"nothing", "arrivals.trace", "# nothing\n", "the file contains no requests"},
-		{"nothing but noughts", "arrivals.rates", "0\n0\n", "the file contains no requests"},
-		{"below nought", "arrivals.rates", "-1\n", `x:1: "-1" is not a number from 0`},
-		{"no number", "arrivals.rates", "NaN\n", `x:1: "NaN" is not a number`},
+		{"only zeros", "arrivals.rates", "0\n0\n", "the file contains no requests"},
+		{"negative rate", "arrivals.rates", "-1\n", `x:1: "-1" is not a number from 0`},
+		{"NaN", "arrivals.rates", "NaN\n", `x:1: "NaN" is not a number`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse("x.toml", c.key+" = 'x'\nmembers.count = 3\n[[policy]]\nrival = 'jsq'\n",
@@ -219,7 +219,7 @@ func TestRecordings(t *testing.T) {
 	}
 }
 
-// What Parse takes can be played.
+// Every scenario that Parse accepts must run.
 func FuzzParse(f *testing.F) {
 	f.Add(all+"[[policy]]\nchain = ['auto']\n", "1 2\n3 4\n")
 	f.Add(quiet, "")
@@ -230,7 +230,7 @@ func FuzzParse(f *testing.F) {
 		s, err := Parse("fuzz.toml", text, func(string) ([]byte, error) { return []byte(recording), nil })
 		if err != nil {
 			if !errors.As(err, new(*Mistakes)) || err.Error() == "" {
-				t.Errorf("the error %v is no mistakes", err)
+				t.Errorf("got error %v, want a non-empty *Mistakes", err)
 			}
 			return
 		}
@@ -240,7 +240,7 @@ func FuzzParse(f *testing.F) {
 		}
 		s.WarmUp, s.Measure = 0, min(s.Measure, 50*time.Millisecond)
 		if nodes > 50 || len(s.tasks()) > 20 || s.arrivalRate(s.cases()[0]) > 1000 {
-			return // too much for a fuzzer
+			return // too slow for fuzzing
 		}
 		if _, err := Run(t.Context(), s, Options{}); err != nil {
 			t.Error(err)
@@ -261,16 +261,16 @@ func TestParseToleratesFileFormatVariations(t *testing.T) {
 		}
 	}
 	if _, err := parse(proper, "1,5"); !strings.Contains(fmt.Sprint(err), `t:1: "1,5" is ambiguous`) {
-		t.Errorf("a decimal comma: %v", err)
+		t.Errorf("decimal comma: got %v, want an error that calls it ambiguous", err)
 	}
 	if _, err := parse(proper, "0.5 n/a"); fmt.Sprint(err) != `f:4: arrivals: trace: t:1: "n/a" is not a number from 0 to 1e9` {
-		t.Errorf("a wrong first line is one mistake: %v", err)
+		t.Errorf("invalid first line: got %v, want exactly one error", err)
 	}
 	if s, err := parse(proper, "0.5;10\n#DIV/0!;10"); err != nil || !strings.Contains(fmt.Sprint(s.Warnings), "t:2: #DIV/0! is read as a comment") {
-		t.Errorf("a formula that has failed: %+v, %v", s, err)
+		t.Errorf("spreadsheet error value: got %+v, %v; want a warning", s, err)
 	}
 	s, err := parse("arrivals.load = 85\n[[policy]]\nchain = 'auto'", "")
 	if err != nil || s.Arrivals.Load[0] != 85 || !strings.Contains(fmt.Sprint(s.Warnings), "use 0.85 for 85%") {
-		t.Errorf("a percentage: %+v, %v", s, err)
+		t.Errorf("load as a percentage: got %+v, %v; want a warning", s, err)
 	}
 }

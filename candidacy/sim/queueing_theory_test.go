@@ -9,8 +9,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// plain is a cluster of equal members without a network, of which theory knows what comes out.
-func plain(members, slots int, load float64, rival string) *Scenario {
+// plainScenario returns a scenario with equal members and no network delay, whose result is known
+// from queueing theory.
+func plainScenario(members, slots int, load float64, rival string) *Scenario {
 	return &Scenario{
 		Seeds: []uint64{1}, WarmUp: 5 * time.Second, Measure: 40 * time.Second,
 		Members:  Members{Count: members, Slots: slots},
@@ -22,7 +23,7 @@ func plain(members, slots int, load float64, rival string) *Scenario {
 	}
 }
 
-func play(t *testing.T, s *Scenario) *Report {
+func runScenario(t *testing.T, s *Scenario) *Report {
 	t.Helper()
 	rep, err := Run(context.Background(), s, Options{Workers: 2})
 	if err != nil {
@@ -31,7 +32,8 @@ func play(t *testing.T, s *Scenario) *Report {
 	return rep
 }
 
-// sojourn is the mean time in M/M/c divided by that of the service: by Erlang's formula for who must wait.
+// sojourn returns the mean time in an M/M/c system divided by the mean service time. It uses the
+// Erlang C formula.
 func sojourn(c int, load float64) float64 {
 	a := load * float64(c)
 	blocked := 1.0
@@ -50,31 +52,33 @@ func TestMatchesQueueingTheory(t *testing.T) {
 		fifo  bool
 		work  WorkKind
 		want  float64 // ms
-		p99   float64 // ms; 0: theory does not say
+		p99   float64 // ms; 0 if there is no formula
 		about float64
 	}{
-		{"random over M/M/1, shared", plain(300, 1, 0.7, "random"), false, Exponential, 50 / 0.3, 0, 0.05},
-		// The time in M/M/1, first come, first served, is exponential itself.
-		{"random over M/M/1, first in, first out", plain(300, 1, 0.7, "random"), true, Exponential, 50 / 0.3, 50 / 0.3 * math.Log(100), 0.05},
-		{"random over M/M/4, shared", plain(100, 4, 0.85, "random"), false, Exponential, 50 * four, 0, 0.05},
-		{"random over M/M/4, first in, first out", plain(100, 4, 0.85, "random"), true, Exponential, 50 * four, 0, 0.05},
-		// What is shared does not mind how works are distributed; what waits in line does: Pollaczek and Khinchin.
-		{"random over M/D/1, shared", plain(300, 1, 0.7, "random"), false, Constant, 50 / 0.3, 0, 0.05},
-		{"random over M/D/1, first in, first out", plain(300, 1, 0.7, "random"), true, Constant, 50 * (1 + 0.7/0.6), 0, 0.05},
-		// One queue before all: the slots together are M/M/20.
-		{"one queue for all slots", plain(1, 20, 0.8, "jsq"), true, Exponential, 50 * twenty, 0, 0.05},
-		// Mitzenmacher's fixed point for two choices at 90 %: the sum over i of 0.9^(2^i - 2) times the service time.
-		{"two choices by what all know", plain(400, 1, 0.9, "two-choices"), true, Exponential, 50 * twoChoicesTime(0.9), 0, 0.05},
+		{"random over M/M/1, shared", plainScenario(300, 1, 0.7, "random"), false, Exponential, 50 / 0.3, 0, 0.05},
+		// In M/M/1 with FIFO, the time in the system is exponentially distributed too.
+		{"random over M/M/1, first in, first out", plainScenario(300, 1, 0.7, "random"), true, Exponential, 50 / 0.3, 50 / 0.3 * math.Log(100), 0.05},
+		{"random over M/M/4, shared", plainScenario(100, 4, 0.85, "random"), false, Exponential, 50 * four, 0, 0.05},
+		{"random over M/M/4, first in, first out", plainScenario(100, 4, 0.85, "random"), true, Exponential, 50 * four, 0, 0.05},
+		// With processor sharing, the mean does not depend on the distribution of service times.
+		// With FIFO it does (Pollaczek-Khinchine formula).
+		{"random over M/D/1, shared", plainScenario(300, 1, 0.7, "random"), false, Constant, 50 / 0.3, 0, 0.05},
+		{"random over M/D/1, first in, first out", plainScenario(300, 1, 0.7, "random"), true, Constant, 50 * (1 + 0.7/0.6), 0, 0.05},
+		// One member with 20 slots is an M/M/20 queue.
+		{"one queue for all slots", plainScenario(1, 20, 0.8, "jsq"), true, Exponential, 50 * twenty, 0, 0.05},
+		// Mitzenmacher's fixed point for two choices at 90 %: the sum over i of 0.9^(2^i - 2) times
+		// the service time.
+		{"two choices with exact queue lengths", plainScenario(400, 1, 0.9, "two-choices"), true, Exponential, 50 * twoChoicesTime(0.9), 0, 0.05},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			c.s.Members.FIFO, c.s.Work.Kind = c.fifo, c.work
-			row := play(t, c.s).Rows[0]
+			row := runScenario(t, c.s).Rows[0]
 			if off := math.Abs(row.Mean/c.want - 1); off > c.about {
-				t.Errorf("mean %.1f ms of %d requests, theory says %.1f", row.Mean, row.Requests, c.want)
+				t.Errorf("got mean %.1f ms over %d requests, want %.1f", row.Mean, row.Requests, c.want)
 			}
 			if c.p99 > 0 && math.Abs(row.P99/c.p99-1) > c.about {
-				t.Errorf("p99 %.1f ms, theory says %.1f", row.P99, c.p99)
+				t.Errorf("got p99 %.1f ms, want %.1f", row.P99, c.p99)
 			}
 		})
 	}
@@ -87,10 +91,10 @@ func twoChoicesTime(load float64) (sum float64) {
 	return sum
 }
 
-// What a rival or a chain knows is worth something: it may not be worse than chance, nor better than knowing all.
+// Policies that use load information beat random choice, and none beats the omniscient policy.
 func TestOrderOfPolicies(t *testing.T) {
 	lab.Long(t)
-	s := plain(40, 4, 0.85, "omniscient")
+	s := plainScenario(40, 4, 0.85, "omniscient")
 	s.Seeds, s.Measure = []uint64{3}, 20*time.Second
 	s.Delay, s.Gossip.Jitter = 500*time.Microsecond, 0.1
 	s.Fronts.Count = []int{8}
@@ -99,12 +103,12 @@ func TestOrderOfPolicies(t *testing.T) {
 		Policy{Name: "two-choices", Rival: "two-choices"}, Policy{Name: "random", Rival: "random"},
 		Policy{Name: "herd", Chain: []string{"byAge 6", "byRandom", "byLogWindow", "byBusyChildren"}})
 	means := map[string]float64{}
-	for _, r := range play(t, s).Rows {
+	for _, r := range runScenario(t, s).Rows {
 		means[r.Policy] = r.Mean
 	}
 	for _, c := range []struct {
 		better, worse string
-		by            float64 // at least so many times
+		by            float64 // minimum ratio of the means
 	}{
 		{"omniscient", "auto", 1.001},
 		{"auto", "two-choices", 1.15},
@@ -113,11 +117,11 @@ func TestOrderOfPolicies(t *testing.T) {
 		{"random", "herd", 2},
 	} {
 		if means[c.worse] < c.by*means[c.better] {
-			t.Errorf("%s has a mean of %.1f ms, %s of %.1f: want %v times as much",
+			t.Errorf("%s has mean %.1f ms and %s has %.1f, want a ratio of at least %v",
 				c.worse, means[c.worse], c.better, means[c.better], c.by)
 		}
 	}
 	if means["auto"] > 1.06*means["omniscient"] {
-		t.Errorf("auto has a mean of %.1f ms, who knows all %.1f", means["auto"], means["omniscient"])
+		t.Errorf("auto: got mean %.1f ms, want within 6%% of omniscient (%.1f ms)", means["auto"], means["omniscient"])
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// all is a small scenario in which everything happens.
+// all is a small scenario that uses all features.
 const all = `
 seeds   = [1, 2]
 warm_up = "2s"
@@ -64,7 +64,7 @@ at      = "4s"
 for     = "2s"
 `
 
-// withAll returns that scenario with every rival, and with chains.
+// withAll returns the scenario all with a policy for every rival and each of the given chains.
 func withAll(t *testing.T, chains ...string) *Scenario {
 	t.Helper()
 	text := all
@@ -100,7 +100,7 @@ func TestRunIsDeterministic(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(one, four); d != "" {
-		t.Errorf("one after the other and four at once differ:\n%s", d)
+		t.Errorf("results differ between 1 and 4 workers:\n%s", d)
 	}
 	s.Seeds = []uint64{3, 4}
 	other, err := Run(t.Context(), s, Options{Workers: 4})
@@ -109,12 +109,12 @@ func TestRunIsDeterministic(t *testing.T) {
 	}
 	for i := range one.Rows {
 		if one.Rows[i].Mean == other.Rows[i].Mean {
-			t.Errorf("%s has the same mean with other seeds", one.Rows[i].Policy)
+			t.Errorf("%s has the same mean with different seeds", one.Rows[i].Policy)
 		}
 	}
 }
 
-// No request is lost or counted twice, whatever fails.
+// No kind of failure loses a request or counts it twice.
 func TestEveryRequestEndsOnce(t *testing.T) {
 	s := withAll(t, `"auto"`)
 	s.Seeds = []uint64{1}
@@ -126,7 +126,7 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 		}
 		res := &sim.result
 		if n := int(res.latency.total) + res.Errors; n != res.Requests || res.Requests == 0 {
-			t.Errorf("%s: %d requests, %d answered, %d errors", tk.policy.Name, res.Requests, res.latency.total, res.Errors)
+			t.Errorf("%s: got %d requests, want the sum of %d responses and %d errors", tk.policy.Name, res.Requests, res.latency.total, res.Errors)
 		}
 		own := 0
 		for _, f := range sim.fronts {
@@ -140,12 +140,11 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 			inFlight += m.origin.inFlight()
 		}
 		if own != assigned || inFlight > assigned {
-			t.Errorf("%s: fronts have %d under way, members are given %d and have %d", tk.policy.Name, own, assigned, inFlight)
+			t.Errorf("%s: fronts have %d in flight, but members have %d assigned and %d running", tk.policy.Name, own, assigned, inFlight)
 		}
 	}
 }
 
-// All policies of a seed get the same requests.
 func TestPoliciesGetSameRequests(t *testing.T) {
 	rep, err := Run(t.Context(), withAll(t, `"auto"`), Options{Workers: 4})
 	if err != nil {
@@ -159,7 +158,7 @@ func TestPoliciesGetSameRequests(t *testing.T) {
 	}
 }
 
-// quiet is a cluster with little to do, in which failures stand out.
+// quiet is a lightly loaded cluster, in which failures are easy to see.
 const quiet = `
 warm_up = "5s"
 measure = "10s"
@@ -183,19 +182,19 @@ func TestFailures(t *testing.T) {
 		name   string
 		text   string
 		policy int
-		errors [2]float64 // at least and at most
-		p99    float64    // ms, at most
+		errors [2]float64 // minimum and maximum error rate
+		p99    float64    // maximum in ms
 	}{
-		{"without a failure there are no errors", "", 0, [2]float64{0, 0}, 260},
-		{"connections refused go elsewhere", "[[failure]]\nkind = \"refuses\"\nat = \"8s\"\n", 0, [2]float64{0, 0}, 260},
-		{"a silent member is left after seconds", "[[failure]]\nkind = \"silent\"\nat = \"8s\"\n", 0, [2]float64{0, 0.001}, 1100},
-		{"who fails at once draws few requests", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 0, [2]float64{0.0001, 0.01}, 260},
-		{"one who does not know of errors sends many there", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 1, [2]float64{0.2, 1}, 260},
-		{"in turn it gets its part", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 2, [2]float64{0.03, 0.05}, 320},
+		{"no errors without a failure", "", 0, [2]float64{0, 0}, 260},
+		{"refused connections are retried", "[[failure]]\nkind = \"refuses\"\nat = \"8s\"\n", 0, [2]float64{0, 0}, 260},
+		{"a silent member is dropped within seconds", "[[failure]]\nkind = \"silent\"\nat = \"8s\"\n", 0, [2]float64{0, 0.001}, 1100},
+		{"auto sends few requests to a member that fails fast", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 0, [2]float64{0.0001, 0.01}, 260},
+		{"c3 ignores errors and sends many requests to it", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 1, [2]float64{0.2, 1}, 260},
+		{"round robin sends it an equal share", "[[failure]]\nkind = \"errors\"\nat = \"8s\"\n", 2, [2]float64{0.03, 0.05}, 320},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			row := play(t, scenario(t, quiet+c.text)).Rows[c.policy]
+			row := runScenario(t, scenario(t, quiet+c.text)).Rows[c.policy]
 			if row.Errors < c.errors[0] || row.Errors > c.errors[1] {
 				t.Errorf("%.4f of the requests failed, want %v", row.Errors, c.errors)
 			}
@@ -206,10 +205,10 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// With limits, requests come back, and more of them the more fronts there are.
+// With orElse, members refuse requests, and more fronts cause more refusals.
 func TestRefusals(t *testing.T) {
 	lab.Long(t)
-	rep := play(t, scenario(t, `
+	rep := runScenario(t, scenario(t, `
 warm_up = "3s"
 measure = "10s"
 [members]
@@ -224,15 +223,15 @@ chain = ["byTraffic", "orElse"]
 `))
 	without, few, many := rep.Rows[2], rep.Rows[1], rep.Rows[3]
 	if without.Refusals != 0 || few.Refusals > 0.1 || many.Refusals < 0.15 || many.Refusals > 1.5 {
-		t.Errorf("refusals a request: %v without a limit, %v with 1 front, %v with 40", without.Refusals, few.Refusals, many.Refusals)
+		t.Errorf("got %v refusals per request without orElse, %v with 1 front, %v with 40; want 0, at most 0.1, 0.15 to 1.5", without.Refusals, few.Refusals, many.Refusals)
 	}
 	if many.Mean >= without.Mean {
-		t.Errorf("with limits the mean is %.1f ms, without %.1f", many.Mean, without.Mean)
+		t.Errorf("got mean %.1f ms with orElse, want less than %.1f ms without", many.Mean, without.Mean)
 	}
 }
 
 func TestMembersAsFronts(t *testing.T) {
-	rep := play(t, scenario(t, `
+	rep := runScenario(t, scenario(t, `
 measure = "20s"
 delay   = "20ms"
 [members]
@@ -248,7 +247,7 @@ chain = ["off"]
 chain = ["removeSelf", "byTraffic"]
 `))
 	if at, away := rep.Rows[0].Mean, rep.Rows[1].Mean; at < 48 || at > 53 || away < 88 || away > 93 {
-		t.Errorf("served at home in %.1f ms, away in %.1f: want about 50 and 90", at, away)
+		t.Errorf("got mean %.1f ms locally and %.1f ms remotely, want about 50 and 90", at, away)
 	}
 }
 
@@ -262,11 +261,11 @@ func TestRunCancellation(t *testing.T) {
 			cancel()
 		}
 		if share < 0 || share > 1 {
-			t.Errorf("%v of it is done", share)
+			t.Errorf("got progress %v, want 0 to 1", share)
 		}
 	}})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want that it was cancelled", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 }
 
@@ -311,7 +310,7 @@ func TestRivalsAreDescribed(t *testing.T) {
 		"omniscient", "jsq", "leastconn", "two-choices", "peak-ewma", "prequal", "c3", "orca-wrr", "heartbeat", "random", "round-robin",
 	} {
 		if !slices.Contains(names, want) {
-			t.Errorf("there is no %s among %v", want, names)
+			t.Errorf("%s is missing from %v", want, names)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func FuzzParseStat(f *testing.F) {
 	f.Add([]byte("42 (a (b) c) S 7 40 39 0 -1 4194304 100 0 0 0 150 50 25 5 20 0 3 0 987654 1000 200\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, err := parseStat(b); err == nil && (s.user < 0 || s.system < 0) {
-			t.Errorf("%q: %+v", b, s)
+			t.Errorf("%q: got negative CPU time: %+v", b, s)
 		}
 	})
 }
@@ -33,7 +33,7 @@ func FuzzParseStat(f *testing.F) {
 func TestParseBusy(t *testing.T) {
 	got, err := parseBusy("cpu  100 20 30 9999 8888 1 2 47 500 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n")
 	if err != nil || got != 2 {
-		t.Errorf("got %v, %v; want 2: not what is idle or waits, nor what guests use, which is in user", got, err)
+		t.Errorf("got %v, %v; want 2 (without idle, iowait and guest time, which is part of user)", got, err)
 	}
 	for _, bad := range []string{"", "cpu 1 2 3", "cpu0 1 2 3 4 5 6 7 8", "cpu a b c d e f g h"} {
 		if _, err := parseBusy(bad); err == nil {
@@ -50,7 +50,7 @@ func TestParseCpuacct(t *testing.T) {
 		want              []string
 	}{
 		{
-			"a group of its own, then the root", mounts, "4:cpu,cpuacct:/a/b\n0::/\n",
+			"own cgroup, then the root", mounts, "4:cpu,cpuacct:/a/b\n0::/\n",
 			[]string{"/sys/fs/cgroup/cpu,cpuacct/a/b", "/sys/fs/cgroup/cpu,cpuacct"},
 		},
 		{"in the root", mounts, "4:cpu,cpuacct:/\n", []string{"/sys/fs/cgroup/cpu,cpuacct"}},
@@ -77,24 +77,24 @@ func TestParseCalls(t *testing.T) {
 	}
 	short, long := map[string]int{"read": 500, "accept4": 64}, map[string]int{"read": 1500, "accept4": 64, "brk": 5}
 	if got, want := syscallsPerRequest(short, long, 500), map[string]float64{"read": 2, "brk": .01}; !maps.Equal(got, want) {
-		t.Errorf("a request takes %v, want %v: connections do not count", got, want)
+		t.Errorf("got %v calls per request, want %v (without connection setup)", got, want)
 	}
 	if got := parseCalls("strace: attach: ptrace(PTRACE_SEIZE, 1): Operation not permitted\n"); len(got) > 0 {
-		t.Errorf("a complaint counts as %v", got)
+		t.Errorf("got %v for an strace error message, want no calls", got)
 	}
 }
 
 func TestParseRollup(t *testing.T) {
 	rss, pss := parseRollup("00400000-7fff ---p 00000000 00:00 0 [rollup]\nRss:  2048 kB\nPss:  1024 kB\nPss_Dirty:  512 kB\n")
 	if rss != 2048 || pss != 1024 {
-		t.Errorf("got %d and %d KiB", rss, pss)
+		t.Errorf("got RSS %d and PSS %d KiB, want 2048 and 1024", rss, pss)
 	}
 }
 
 func TestFlags(t *testing.T) {
 	for _, row := range []struct {
 		args string
-		want string // in the error; "": none
+		want string // substring of the error; empty for no error
 	}{
 		{"", ""},
 		{"-against nginx,haproxy,nginx -tests k64,lat -rows hundred -reps 3 -secs 1", ""},
@@ -109,11 +109,11 @@ func TestFlags(t *testing.T) {
 		{"-cpu guess", `-cpu is "guess"`},
 		{"k64", "unexpected arguments"},
 	} {
-		var said strings.Builder
-		_, _, err := parseFlags(strings.Fields(row.args), &said)
+		var output strings.Builder
+		_, _, err := parseFlags(strings.Fields(row.args), &output)
 		switch {
 		case err == nil && row.want != "":
-			t.Errorf("%q: no complaint, want %q", row.args, row.want)
+			t.Errorf("%q: got no error, want %q", row.args, row.want)
 		case err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)):
 			t.Errorf("%q: %v, want %q", row.args, err, row.want)
 		}

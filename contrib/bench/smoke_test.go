@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// The test binary stands in for the program, which starts itself as launcher and as generator, and for nginx.
+// TestMain lets the test binary act as the bench command, which starts itself as launcher and load
+// generator, and as the origin in place of nginx.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
@@ -25,12 +26,12 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
-	os.Setenv("GORACE", "atexit_sleep_ms=0")               // the race detector would make each of them wait a second at its end
-	os.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -pgo=off") // a profile would compile every package again
+	os.Setenv("GORACE", "atexit_sleep_ms=0")               // by default the race detector sleeps 1 s at each exit
+	os.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -pgo=off") // PGO would recompile every package
 	os.Exit(m.Run())
 }
 
-// origin serves what the origin has until it is killed; the body of /1k is given.
+// origin serves the origin's paths until the process is killed. body is the response for /1k.
 func origin(body string, addrs []string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /1k", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) })
@@ -50,7 +51,7 @@ func origin(body string, addrs []string) error {
 	return <-failed
 }
 
-// newTestBench is a bench with an origin of ours, which has only the short bodies, and everything short.
+// newTestBench returns a bench with short runs and a Go origin that serves only the small bodies.
 func newTestBench(t *testing.T, args ...string) *bench {
 	t.Helper()
 	opt, _, err := parseFlags(append([]string{"-tests", "k64,browser", "-reps", "1", "-secs", "0.4"}, args...), io.Discard)
@@ -74,7 +75,7 @@ func newTestBench(t *testing.T, args ...string) *bench {
 	return b
 }
 
-// testFor returns the one of a test bench that is for the row.
+// testFor returns the test of a test bench that suits the row.
 func (b *bench) testFor(r row) test {
 	if r.tls {
 		return b.opt.tests[1]
@@ -90,7 +91,7 @@ func (b *bench) measureOnce(ctx context.Context, r row, t test, sub subject) (sa
 	return samples[0], nil
 }
 
-// logger hands lines to the test.
+// logger writes lines to the test log.
 type logger struct{ t *testing.T }
 
 func (l *logger) Write(b []byte) (int, error) {
@@ -98,17 +99,18 @@ func (l *logger) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Every row, with the program built from this clone: that it takes the files that we write, too.
+// Every row runs with backhand built from this clone, which also checks the generated configuration
+// files.
 func TestEveryRow(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds backhand, left out by -short")
+		t.Skip("builds backhand, skipped by -short")
 	}
 	b := newTestBench(t, "-against=")
 	if err := b.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.failures) > 0 {
-		t.Errorf("bad answers: %q", b.failures)
+		t.Errorf("bad responses: %q", b.failures)
 	}
 	for _, r := range allRows() {
 		of := series{r.key, b.testFor(r).key, backhandName}
@@ -118,24 +120,25 @@ func TestEveryRow(t *testing.T) {
 			}
 		}
 		if lines := metricSpread(b.samples, of, "logged"); r.accessLog != (lines.Median > .99) {
-			t.Errorf("row %s: %v log lines a request", r.key, lines)
+			t.Errorf("row %s: got %v log lines per request", r.key, lines)
 		}
 	}
 	var out strings.Builder
 	b.writeReport(&out, nil)
 	if !strings.Contains(out.String(), "**backhand / four**") {
-		t.Errorf("no two hops in:\n%s", &out)
+		t.Errorf("report has no two-hop comparison:\n%s", &out)
 	}
 	saved := t.TempDir() + "/saved.json"
 	if err := b.saveJSON(saved); err != nil {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(saved); err != nil || !strings.Contains(string(text), `"proxy": "backhand"`) {
-		t.Errorf("%v in:\n%s", err, text)
+		t.Errorf("got error %v, want JSON with a backhand sample:\n%s", err, text)
 	}
 }
 
-// The other proxies take the files that we write for them, with four members and with a hundred, and log every request.
+// The other proxies accept the generated configuration files, with 4 and with 100 members, and log
+// every request.
 func TestOtherProxies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("integration test, skipped by -short")
@@ -143,7 +146,7 @@ func TestOtherProxies(t *testing.T) {
 	for _, p := range allOtherProxies() {
 		t.Run(p.key, func(t *testing.T) {
 			if err := p.checkInstalled(); err != nil {
-				if os.Getenv("BACKHAND_TEST") == "all" && p.key != "caddy" { // which is large, and rarely asked for
+				if os.Getenv("BACKHAND_TEST") == "all" && p.key != "caddy" { // Caddy is large and rarely needed
 					t.Fatal(err)
 				}
 				t.Skip(err)
@@ -165,14 +168,14 @@ func TestOtherProxies(t *testing.T) {
 					t.Errorf("row %s: %v, %+v", r.key, err, s)
 				}
 				if lines, some := s.Values["logged"]; some != r.accessLog || some && lines < .1 {
-					t.Errorf("row %s: %v log lines a request", r.key, lines)
+					t.Errorf("row %s: got %v log lines per request", r.key, lines)
 				}
 			}
 		})
 	}
 }
 
-// A proxy that gives bad answers, or none, is found out, and its figures do not count.
+// A proxy that sends bad responses, or none, is detected, and its results are excluded.
 func TestBadProxies(t *testing.T) {
 	b := newTestBench(t)
 	if err := b.startOrigin(t.Context()); err != nil {
@@ -189,9 +192,9 @@ func TestBadProxies(t *testing.T) {
 		argv []string
 		want string
 	}{
-		{"another body of the same length", []string{b.executable, "origin", other, addr.String()}, "differs from the origin's"},
+		{"different body of the same length", []string{b.executable, "origin", other, addr.String()}, "differs from the origin's"},
 		{"a short body", []string{b.executable, "origin", "x", addr.String()}, "wrong lengths"},
-		{"ends at once", []string{"false"}, "exited: exit status 1"},
+		{"exits at once", []string{"false"}, "exited: exit status 1"},
 		{"does not exist", []string{"/nowhere"}, "/nowhere: no such file"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -202,10 +205,10 @@ func TestBadProxies(t *testing.T) {
 			}
 			s.Rep = 0
 			if s.Bad == 0 || !strings.Contains(s.Reason, row.want) {
-				t.Errorf("%d bad: %q, want %q", s.Bad, s.Reason, row.want)
+				t.Errorf("got %d bad responses with reason %q, want %q", s.Bad, s.Reason, row.want)
 			}
 			if got := metricSpread([]sample{s}, series{r.key, "k64", "x"}, "cpu"); got.N > 0 {
-				t.Errorf("its figures count: %+v", got)
+				t.Errorf("the bad sample was not excluded: %+v", got)
 			}
 		})
 	}
@@ -243,7 +246,7 @@ func TestRepetitionsArePairedAcrossRestarts(t *testing.T) {
 	}
 }
 
-// What a server uses is found in both places, and grows when it works.
+// Both sources of CPU time show an increase when the server is under load.
 func TestCPUTimeIsAccounted(t *testing.T) {
 	for _, where := range []string{"proc", "auto"} {
 		t.Run(where, func(t *testing.T) {
@@ -266,7 +269,7 @@ func TestCPUTimeIsAccounted(t *testing.T) {
 					t.Fatal(err)
 				}
 				if total, user := now.since(before); total > 0 && user <= total {
-					return // the machine may be so busy that one load does not make a tick
+					return // on a busy machine, one run may use less than a clock tick
 				}
 			}
 		})
@@ -283,10 +286,10 @@ func TestServersAreStopped(t *testing.T) {
 		t.Errorf("processes %v, %v; want %d among them", pids, err, leader)
 	}
 	if !b.origin.stop() {
-		t.Error("it had to be killed")
+		t.Error("the origin did not stop and had to be killed")
 	}
 	if _, err := readStat(leader); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("process %d is still there (%v)", leader, err)
+		t.Errorf("process %d still exists (%v)", leader, err)
 	}
 	b.origin = nil
 }
@@ -301,6 +304,6 @@ func TestInterruptEndsRun(t *testing.T) {
 	began := time.Now()
 	_, err := b.measureOnce(ctx, allRows()[0], b.opt.tests[0], subject{name: direct})
 	if !errors.Is(err, context.Canceled) || time.Since(began) > 5*time.Second {
-		t.Errorf("%v after %v", err, time.Since(began))
+		t.Errorf("got %v after %v, want context.Canceled within 5s", err, time.Since(began))
 	}
 }

@@ -26,8 +26,8 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// figured makes the samples of one metric, by repetition.
-func figured(row, test, proxy, key string, figures ...float64) (all []sample) {
+// samplesOf returns one sample per repetition with the given values of a metric.
+func samplesOf(row, test, proxy, key string, figures ...float64) (all []sample) {
 	for rep, v := range figures {
 		all = append(all, sample{Row: row, Test: test, Proxy: proxy, Rep: rep, Values: map[string]float64{key: v}})
 	}
@@ -36,21 +36,21 @@ func figured(row, test, proxy, key string, figures ...float64) (all []sample) {
 
 func TestRatiosArePairedByRepetition(t *testing.T) {
 	a, b := series{"four", "k64", backhandName}, series{"four", "k64", "haproxy"}
-	// The machine is twice, then four times as slow: the ratio does not mind.
-	mine := figured("four", "k64", backhandName, "cpu", 10, 22, 36, 40)
-	theirs := figured("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
-	others := figured("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
+	// The machine becomes two, then four times slower, which does not affect the ratio.
+	mine := samplesOf("four", "k64", backhandName, "cpu", 10, 22, 36, 40)
+	theirs := samplesOf("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
+	others := samplesOf("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
 	all := append(append(mine, theirs...), others...)
 	if got, want := ratio(all, a, b, "cpu"), (spread{1, .9, 1.1, .9, 1.1, 3}); math.Abs(got.Median-want.Median)+math.Abs(got.Min-want.Min)+
 		math.Abs(got.Max-want.Max) > 1e-9 || got.N != want.N {
-		t.Errorf("got %+v, want %+v; a repetition without a figure has no ratio", got, want)
+		t.Errorf("got %+v, want %+v (a repetition without a value has no ratio)", got, want)
 	}
 	all[1].Bad = 1
 	if got := ratio(all, a, b, "cpu"); got.N != 2 || got.Max != 1 {
-		t.Errorf("a measurement with a bad answer counts: %+v", got)
+		t.Errorf("a sample with a bad response was not excluded: %+v", got)
 	}
 	if got := ratio(all, a, b, "p50"); got.N != 0 {
-		t.Errorf("a metric that nobody measured: %+v", got)
+		t.Errorf("unmeasured metric: got %+v, want no ratios", got)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestUserTimeIsAShareOfTheTotal(t *testing.T) {
 		t.Errorf("total %v, user %v; want 1 and .75", total, user)
 	}
 	if total, user := before.since(before); total != 0 || user != 0 {
-		t.Errorf("nothing used: %v, %v", total, user)
+		t.Errorf("no usage: got %v, %v; want 0, 0", total, user)
 	}
 }
 
@@ -71,12 +71,12 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := &bench{opt: opt, commit: "abc1234", versions: map[string]string{"haproxy": "HAProxy 2.6"}}
-	b.samples = append(b.samples, figured("four", "k64", backhandName, "cpu", 9)...)
-	b.samples = append(b.samples, figured("four", "k64", "haproxy", "cpu", 10)...)
-	b.samples = append(b.samples, figured("hop", "k64", "four", "cpu", 9)...)
-	b.samples = append(b.samples, figured("hop", "k64", backhandName, "cpu", 18)...)
-	b.samples = append(b.samples, figured("four", "idle", backhandName, "memory", 5)...)
-	b.samples = append(b.samples, figured("four", "sys", backhandName, "calls", 5.25)...)
+	b.samples = append(b.samples, samplesOf("four", "k64", backhandName, "cpu", 9)...)
+	b.samples = append(b.samples, samplesOf("four", "k64", "haproxy", "cpu", 10)...)
+	b.samples = append(b.samples, samplesOf("hop", "k64", "four", "cpu", 9)...)
+	b.samples = append(b.samples, samplesOf("hop", "k64", backhandName, "cpu", 18)...)
+	b.samples = append(b.samples, samplesOf("four", "idle", backhandName, "memory", 5)...)
+	b.samples = append(b.samples, samplesOf("four", "sys", backhandName, "calls", 5.25)...)
 	b.notes = []string{"it was loud"}
 	var out strings.Builder
 	b.writeReport(&out, []string{"-reps", "1"})

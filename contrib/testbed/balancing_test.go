@@ -14,13 +14,14 @@ import (
 	"time"
 )
 
-// The two-minute version of the proof: four fronts, and a few seconds of each policy, of works twice as long, which need
-// half of the CPU time. Its bounds are as wide as so short a time makes them; figures come from the command itself.
+// These settings shorten the balancing benchmark to two minutes: four fronts, a few seconds per
+// policy, and requests twice as long, which halves the CPU time. Such short runs need wide bounds.
+// Use the testbed command for real results.
 const (
 	shortMean    = "100ms"
 	shortSecs    = 14
 	shortWarm    = 3
-	nearTheIdeal = 1.2 // mean of auto by that of the ideal; the target is 1.1
+	nearTheIdeal = 1.2 // maximum ratio of auto's mean to the ideal; the target is 1.1
 )
 
 func TestAutoIsNearTheIdeal(t *testing.T) {
@@ -42,12 +43,15 @@ func TestAutoBeatsLeastConn(t *testing.T) {
 	})
 }
 
-// Every policy takes what we write for it, hands every request on, to all members, and is known to the simulator.
-func TestBackhandPolicies(t *testing.T) { eachServes(t, keyIdeal, keyAuto, keySeed, keySeedBusy) }
+// Every policy accepts its generated configuration, serves all requests, uses all members and is
+// supported by the simulator.
+func TestBackhandPolicies(t *testing.T) {
+	checkPoliciesServe(t, keyIdeal, keyAuto, keySeed, keySeedBusy)
+}
 
-func TestRivals(t *testing.T) { eachServes(t, keyLeastConn, keyRandom2, keyNginx, keyApache) }
+func TestRivals(t *testing.T) { checkPoliciesServe(t, keyLeastConn, keyRandom2, keyNginx, keyApache) }
 
-func eachServes(t *testing.T, policies ...string) {
+func checkPoliciesServe(t *testing.T, policies ...string) {
 	t.Helper()
 	r := command(t, "-scenarios", keyMain, "-members", "4", "-slow", "1", "-load", ".3", "-fronts", "2", "-secs", "1.5",
 		"-warm", ".5", "-policies", strings.Join(policies, ","))
@@ -60,14 +64,14 @@ func eachServes(t *testing.T, policies ...string) {
 			t.Errorf("%s, simulated: %s", p, sim.summary())
 		}
 		for m, share := range s.Shares {
-			if share == 0 && p != keyIdeal { // who knows that one is slow may do without it
+			if share == 0 && p != keyIdeal { // the ideal policy may avoid the slow member entirely
 				t.Errorf("%s: member %d served nothing: %v", p, m, s.Shares)
 			}
 		}
 	}
 }
 
-// A member that fails is seen to: by all with byRandom, by few with auto.
+// One of four members fails. byRandom sends it a full share of the requests, and auto only a few.
 func TestFailingMemberIsDetected(t *testing.T) {
 	r := command(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
 	random, auto := r.at(t, keyRandom), r.at(t, keyAuto)
@@ -79,8 +83,8 @@ func TestFailingMemberIsDetected(t *testing.T) {
 	}
 }
 
-// compareAuto measures auto and another policy with four fronts. A busy machine costs auto more than
-// the others, so a void measurement can pass. If it fails the check, it is repeated.
+// compareAuto measures auto and another policy with four fronts. A busy machine costs auto more
+// than the others, so a void measurement can pass. If it fails the check, it is repeated.
 func compareAuto(t *testing.T, policy string, check func(auto, other sample) error) {
 	t.Helper()
 	var err error
@@ -101,10 +105,10 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 		}
 		t.Logf("%v\n%s\n%s", err, auto.summary(), other.summary())
 	}
-	missing(t, fmt.Errorf("the machine is too busy to judge: %w", err))
+	skipOrFail(t, fmt.Errorf("the machine is too busy to judge: %w", err))
 }
 
-// results are those of a run, of one repetition and one group.
+// results holds the output of a run with one repetition and one group.
 type results struct {
 	Samples, Simulated samples
 	Loss               []lossRow
@@ -124,12 +128,13 @@ func (r results) at(t *testing.T, policy string) sample {
 	t.Helper()
 	s := r.Samples.of(policy)
 	if s.Requests == 0 {
-		t.Fatalf("no figures of %s", policy)
+		t.Fatalf("no sample for %s", policy)
 	}
 	return s
 }
 
-// command runs this program, with the agent of this clone, both built without the race detector.
+// command runs the testbed with the agent from this clone. Both are built without the race
+// detector.
 func command(t *testing.T, args ...string) (r results) {
 	t.Helper()
 	if testing.Short() && !wantAll() {
@@ -137,11 +142,11 @@ func command(t *testing.T, args ...string) (r results) {
 	}
 	opt := flags(t, args...)
 	if err := checkRequirements(requiredPrograms(opt)); err != nil {
-		missing(t, err)
+		skipOrFail(t, err)
 	}
-	self, agent := built(t)
+	self, agent := buildPrograms(t)
 	saved := filepath.Join(t.TempDir(), "saved.json")
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute) // others may run first
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute) // may have to wait for the machine lock
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, append(args, "-backhand", agent, "-json", saved)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
@@ -160,7 +165,7 @@ func command(t *testing.T, args ...string) (r results) {
 	return r
 }
 
-// programsBuilt are what the tests of this process have built, in a folder that TestMain removes.
+// programsBuilt holds the binaries built by this test process. TestMain removes their directory.
 var programsBuilt struct {
 	sync.Once
 	dir string
@@ -173,7 +178,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func built(t *testing.T) (self, agent string) {
+func buildPrograms(t *testing.T) (self, agent string) {
 	t.Helper()
 	b := &programsBuilt
 	b.Do(func() {
@@ -201,8 +206,8 @@ func built(t *testing.T) (self, agent string) {
 
 func wantAll() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
-// missing ends the test: skipped, or failed where nothing may be missing.
-func missing(t *testing.T, why error) {
+// skipOrFail skips the test, or fails it if BACKHAND_TEST is "all".
+func skipOrFail(t *testing.T, why error) {
 	t.Helper()
 	if wantAll() {
 		t.Fatalf("BACKHAND_TEST=all, but %v", why)

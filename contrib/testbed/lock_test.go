@@ -10,20 +10,20 @@ import (
 
 func TestLock(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	var said strings.Builder
-	first, err := acquireMachineLock(t.Context(), &said)
-	if err != nil || said.Len() > 0 {
-		t.Fatalf("%v, %q", err, &said)
+	var output strings.Builder
+	first, err := acquireMachineLock(t.Context(), &output)
+	if err != nil || output.Len() > 0 {
+		t.Fatalf("got error %v, output %q; want neither", err, &output)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := acquireMachineLock(ctx, &said); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(said.String(), "is running") {
-		t.Errorf("while it is held: %v, %q", err, &said)
+	if _, err := acquireMachineLock(ctx, &output); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(output.String(), "is running") {
+		t.Errorf("while locked: got error %v, output %q; want a timeout and a notice", err, &output)
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	second, err := acquireMachineLock(t.Context(), &said)
+	second, err := acquireMachineLock(t.Context(), &output)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,19 +13,19 @@ import (
 func TestLossIsMeasuredWhenNamed(t *testing.T) {
 	o := flags(t, "-scenarios", "loss")
 	if turns := planMeasurements(o); len(turns) != 0 || o.countMeasurements(turns) != 1 || o.estimateDuration(turns) < 10*time.Minute || o.estimateDuration(turns) > 11*time.Minute {
-		t.Errorf("loss is %d measurements in %v: %v", o.countMeasurements(turns), o.estimateDuration(turns), turns)
+		t.Errorf("got %d measurements in %v, plan %v; want 1 in 10 to 11 minutes and an empty plan", o.countMeasurements(turns), o.estimateDuration(turns), turns)
 	}
 	if s := strings.Join(requiredPrograms(o), " "); s != "ip nft" {
 		t.Errorf("needs %s, want ip nft", s)
 	}
 	if o := flags(t, "-scenarios", "main,loss", "-secs", "20"); o.lossDuration != 20*time.Second || o.duration != 20*time.Second {
-		t.Errorf("%v, and loss %v, want 20 s", o.duration, o.lossDuration)
+		t.Errorf("got duration %v and loss duration %v, want 20s for both", o.duration, o.lossDuration)
 	}
 	if o := flags(t); o.includesLoss() || o.duration != 100*time.Second {
-		t.Errorf("with no flag: loss %v, and %v each", o.includesLoss(), o.duration)
+		t.Errorf("defaults: got includesLoss %v, duration %v; want false, 100s", o.includesLoss(), o.duration)
 	}
 	if p := debianPackage("nft"); p != "nftables" {
-		t.Errorf("nft is of the package %s", p)
+		t.Errorf("debianPackage(nft) = %s, want nftables", p)
 	}
 }
 
@@ -70,17 +70,17 @@ func TestLossTargets(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		row     lossRow
-		verdict string // of the false alarms; "none": they are not judged
+		verdict string // verdict on false alarms; "none" if there is no target
 	}{
-		{"none where none is expected", lossRow{ExpectedAlarms: .01}, "met"},
-		{"one where none is expected", lossRow{ExpectedAlarms: .01, Alarms: 1}, "**missed**"},
-		{"perhaps one where none is expected", lossRow{ExpectedAlarms: .01, UncertainAlarms: 1}, "**missed**"},
-		{"too few are expected", lossRow{ExpectedAlarms: 2, Alarms: 9}, "none"},
-		{"half of them", lossRow{ExpectedAlarms: 80, Alarms: 40}, "met"},
+		{"none expected, none seen", lossRow{ExpectedAlarms: .01}, "met"},
+		{"none expected, one seen", lossRow{ExpectedAlarms: .01, Alarms: 1}, "**missed**"},
+		{"none expected, one uncertain", lossRow{ExpectedAlarms: .01, UncertainAlarms: 1}, "**missed**"},
+		{"too few expected to judge", lossRow{ExpectedAlarms: 2, Alarms: 9}, "none"},
+		{"half the expected number", lossRow{ExpectedAlarms: 80, Alarms: 40}, "met"},
 		{"less than half", lossRow{ExpectedAlarms: 80, Alarms: 39}, "**missed**"},
-		{"twice as many", lossRow{ExpectedAlarms: 80, Alarms: 160}, "met"},
-		{"perhaps more than twice", lossRow{ExpectedAlarms: 80, Alarms: 160, UncertainAlarms: 1}, "**missed**"},
-		{"none where there should be many", lossRow{ExpectedAlarms: 80}, "**missed**"},
+		{"twice the expected number", lossRow{ExpectedAlarms: 80, Alarms: 160}, "met"},
+		{"more than twice with uncertain alarms", lossRow{ExpectedAlarms: 80, Alarms: 160, UncertainAlarms: 1}, "**missed**"},
+		{"many expected, none seen", lossRow{ExpectedAlarms: 80}, "**missed**"},
 	} {
 		verdict := "none"
 		for _, target := range lossTargets([]lossRow{row.row}) {
@@ -133,15 +133,16 @@ func TestAgentFile(t *testing.T) {
 	}
 }
 
-// Real agents on hosts that lose beats: all are heard, as often as the loss lets them, and every request is answered.
+// Real agents run on hosts that lose beats. Every node sees every other, the measured loss matches
+// the configured one, and no request fails.
 func TestPacketLossScenario(t *testing.T) {
 	r := command(t, "-scenarios", keyLoss, "-secs", "5", "-warm", "1")
 	if len(r.Loss) != 2 {
 		t.Fatalf("%d clusters, want 2", len(r.Loss))
 	}
 	for _, row := range r.Loss {
-		if row.MaxSendDelay > 200 { // milliseconds; what stands still for so long may well fail, too
-			missing(t, fmt.Errorf("the machine is too busy to judge: %s", row.summary()))
+		if row.MaxSendDelay > 200 { // ms; a stall this long can also make requests fail
+			skipOrFail(t, fmt.Errorf("the machine is too busy to judge: %s", row.summary()))
 		}
 		if row.Pairs != row.Nodes*(row.Nodes-1) || row.Failed > 0 || row.Requests < row.Nodes*20 || row.BeatsDue < 4*row.Pairs {
 			t.Errorf("%s", row.summary())

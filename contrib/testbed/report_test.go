@@ -60,7 +60,7 @@ func TestPlan(t *testing.T) {
 			t.Errorf("%s: %v", turn.name(), err)
 		}
 		if falls := len(turn.trace.Slowdowns); turn.Scenario == keySlow && falls != 2 {
-			t.Errorf("%s has %d falls, want 2 in 60 s", turn.name(), falls)
+			t.Errorf("%s has %d slowdowns, want 2 in 60 s", turn.name(), falls)
 		}
 	}
 	first := "1-main-f1-1s-ideal 1-main-f1-1s-auto 1-main-f1-1s-seed 1-main-f1-1s-nginx"
@@ -69,15 +69,15 @@ func TestPlan(t *testing.T) {
 		t.Errorf("%d measurements: %s", len(got), s)
 	}
 	if s := strings.Join(requiredPrograms(o), " "); s != "ip nginx" {
-		t.Errorf("needs %s", s)
+		t.Errorf("got required programs %s, want ip nginx", s)
 	}
 	if n := maxFronts(planMeasurements(o)); n != 24 {
-		t.Errorf("%d fronts", n)
+		t.Errorf("got %d fronts, want 24", n)
 	}
 }
 
-// made is a sample with these means.
-func made(scenario, policy string, fronts, rep int, mean float64) sample {
+// sampleWithMean returns a sample with the given mean latency.
+func sampleWithMean(scenario, policy string, fronts, rep int, mean float64) sample {
 	return sample{
 		Scenario: scenario, Policy: policy, Fronts: fronts, Gossip: 1, Rep: rep, Requests: 1000, Mean: mean, P99: 10 * mean, CPU: .3,
 		P99Before: 400, P99After: 500, P50: 29, WorkP50: 28,
@@ -85,36 +85,36 @@ func made(scenario, policy string, fronts, rep int, mean float64) sample {
 }
 
 func TestVoidSamplesAreIgnored(t *testing.T) {
-	void := made(keyMain, keyAuto, 4, 1, 900)
+	void := sampleWithMean(keyMain, keyAuto, 4, 1, 900)
 	void.Void = true
 	all := samples{
-		made(keyMain, keyIdeal, 4, 0, 50), made(keyMain, keyAuto, 4, 0, 60),
-		made(keyMain, keyIdeal, 4, 1, 50), void,
-		made(keyMain, keyIdeal, 4, 2, 40), made(keyMain, keyAuto, 4, 2, 50), made(keyMain, keyAuto, 24, 2, 1),
+		sampleWithMean(keyMain, keyIdeal, 4, 0, 50), sampleWithMean(keyMain, keyAuto, 4, 0, 60),
+		sampleWithMean(keyMain, keyIdeal, 4, 1, 50), void,
+		sampleWithMean(keyMain, keyIdeal, 4, 2, 40), sampleWithMean(keyMain, keyAuto, 4, 2, 50), sampleWithMean(keyMain, keyAuto, 24, 2, 1),
 	}
 	auto, ideal := seriesKey{keyMain, 4, 1, keyAuto}, seriesKey{keyMain, 4, 1, keyIdeal}
 	if got := all.metricSpread(auto, meanOf); got != (spread{55, 50, 60, 2}) {
-		t.Errorf("figures %+v", got)
+		t.Errorf("got spread %+v, want {55 50 60 2}", got)
 	}
 	if got := all.ratio(auto, ideal, meanOf).format("%.3f"); got != "1.225 [1.200-1.250]" {
-		t.Errorf("ratio %s", got)
+		t.Errorf("got ratio %s, want 1.225 [1.200-1.250]", got)
 	}
 	if got := all.metricSpread(seriesKey{}, meanOf).format("%.3f"); got != "-" {
-		t.Errorf("of none: %s", got)
+		t.Errorf("unknown series: got %s, want -", got)
 	}
 }
 
 func TestReport(t *testing.T) {
 	o := flags(t, "-policies", "ideal,auto,haproxy-leastconn,nginx", "-fronts", "4,24", "-reps", "1")
-	failing := made(keyError, keyAuto, 4, 0, 60)
+	failing := sampleWithMean(keyError, keyAuto, 4, 0, 60)
 	failing.Failed = .004
-	void := made(keyMain, "nginx", 4, 0, 100)
+	void := sampleWithMean(keyMain, "nginx", 4, 0, 100)
 	void.Void, void.CPU = true, .7
 	r := &report{opt: o, Commit: "abc", Samples: samples{
-		made(keyMain, keyIdeal, 4, 0, 50), made(keyMain, keyAuto, 4, 0, 54), made(keyMain, keyLeastConn, 4, 0, 60), void,
-		made(keyMain, keyIdeal, 24, 0, 50), made(keyMain, keyAuto, 24, 0, 62), made(keyMain, keyLeastConn, 24, 0, 120), failing,
-		made(keySlow, keyAuto, 4, 0, 60), made(keyLight, keyAuto, 4, 0, 51),
-	}, Simulated: samples{made(keyMain, keyAuto, 4, 0, 55)}}
+		sampleWithMean(keyMain, keyIdeal, 4, 0, 50), sampleWithMean(keyMain, keyAuto, 4, 0, 54), sampleWithMean(keyMain, keyLeastConn, 4, 0, 60), void,
+		sampleWithMean(keyMain, keyIdeal, 24, 0, 50), sampleWithMean(keyMain, keyAuto, 24, 0, 62), sampleWithMean(keyMain, keyLeastConn, 24, 0, 120), failing,
+		sampleWithMean(keySlow, keyAuto, 4, 0, 60), sampleWithMean(keyLight, keyAuto, 4, 0, 51),
+	}, Simulated: samples{sampleWithMean(keyMain, keyAuto, 4, 0, 55)}}
 	r.Targets = balancingTargets(o, r.Samples)
 	var out strings.Builder
 	r.write(&out)
@@ -156,7 +156,7 @@ func TestSample(t *testing.T) {
 	s := b.newSample(turn, r, nil)
 	if s.Mean != 30 || s.Failed != .25 || s.Refusals != .5 || s.P99Before != 20 || s.P99After != 60 || s.Rep != 2 || s.Void ||
 		s.WorkMean != 73.75 || s.Shares[0] != .5 || s.Shares[1] != .25 || s.P99 != 60 {
-		t.Errorf("%+v", s)
+		t.Errorf("unexpected sample %+v", s)
 	}
 	for _, row := range []struct {
 		name string
@@ -165,7 +165,7 @@ func TestSample(t *testing.T) {
 	}{{"too much CPU time", .61, 0}, {"sent late", .1, 4 * time.Millisecond}} {
 		r.CPU, r.SendDelayP99 = row.cpu, row.late
 		if !b.newSample(turn, r, nil).Void {
-			t.Errorf("%s, and it counts", row.name)
+			t.Errorf("%s: Void = false, want true", row.name)
 		}
 	}
 }
@@ -177,6 +177,6 @@ func TestParseStat(t *testing.T) {
 		t.Errorf("group %d, %v s, %v; want 77 and 3.1", group, secs, err)
 	}
 	if _, _, err := parseStat("42 (x) S 1"); err == nil {
-		t.Error("half a line is taken")
+		t.Error("parseStat accepted a truncated line")
 	}
 }

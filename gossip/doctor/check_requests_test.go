@@ -10,12 +10,12 @@ func TestVerdictReportsFailedRequests(t *testing.T) {
 		trials  []Trial
 		verdict string
 	}{
-		"all get through":                      {[]Trial{{What: "a"}}, "All checks passed"},
-		"one does not":                         {[]Trial{{What: "a"}, {What: "b", Problem: "b refuses"}}, "The requests check failed: b refuses."},
-		"one does not, that no route leads to": {[]Trial{{What: "b", Problem: "b refuses", Harmless: true}}, "All checks passed"},
+		"all succeed":                  {[]Trial{{What: "a"}}, "All checks passed"},
+		"one fails":                    {[]Trial{{What: "a"}, {What: "b", Problem: "b refuses"}}, "The requests check failed: b refuses."},
+		"one fails that no route uses": {[]Trial{{What: "b", Problem: "b refuses", Harmless: true}}, "All checks passed"},
 	} {
 		if got := Judge(&Facts{Trials: c.trials}).Verdict; !strings.HasPrefix(got, c.verdict) {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: got verdict %s, want prefix %q", name, got, c.verdict)
 		}
 	}
 }

@@ -26,19 +26,19 @@ import (
 	"backhand/gossip/node"
 )
 
-// bed is a network in memory with peers on it, and a doctor on 10.58.4.1.
-type bed struct {
+// testbed is an in-memory network with peers and a doctor at 10.58.4.1.
+type testbed struct {
 	t       *testing.T
 	network *gossiptest.Network
 	peers   map[string]*gossip.Gossiper // by address
 	mu      sync.Mutex
-	asked   []string // of the peers' pages
+	asked   []string // hosts whose status page was requested
 	x       *examination
 }
 
-// newBed starts agents at those addresses. It must be called in a bubble.
-func newBed(t *testing.T, peers ...string) *bed {
-	b := &bed{t: t, network: gossiptest.NewNetwork(1), peers: map[string]*gossip.Gossiper{}}
+// newTestbed starts agents at the given addresses. It must be called in a synctest bubble.
+func newTestbed(t *testing.T, peers ...string) *testbed {
+	b := &testbed{t: t, network: gossiptest.NewNetwork(1), peers: map[string]*gossip.Gossiper{}}
 	for i, a := range peers {
 		b.start(byte(2+i), addrPort(a))
 	}
@@ -62,7 +62,7 @@ func newBed(t *testing.T, peers ...string) *bed {
 }
 
 // start starts an agent without a web server until the test ends.
-func (b *bed) start(id byte, a netip.AddrPort) {
+func (b *testbed) start(id byte, a netip.AddrPort) {
 	g, err := gossip.New(gossip.Config{
 		Cluster: "web", ID: node.ID{id}, Boot: 1, Accept: []netip.Prefix{prefix("10.58.4.0/24")},
 		Transports: []gossip.Transport{b.network.Transport(a)},
@@ -80,8 +80,8 @@ func (b *bed) start(id byte, a netip.AddrPort) {
 	b.t.Cleanup(func() { cancel(); <-done })
 }
 
-// dial connects to the page of a peer, which lists what that has heard.
-func (b *bed) dial(_ context.Context, _, address string) (net.Conn, error) {
+// dial connects to a peer's status page, which lists the nodes that the peer knows.
+func (b *testbed) dial(_ context.Context, _, address string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(address)
 	g := b.peers[host]
 	if g == nil {
@@ -108,7 +108,7 @@ func (b *bed) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return ours, nil
 }
 
-func (b *bed) examine() *Report {
+func (b *testbed) examine() *Report {
 	b.t.Helper()
 	if err := b.x.run(b.t.Context()); err != nil {
 		b.t.Fatal(err)
@@ -116,7 +116,7 @@ func (b *bed) examine() *Report {
 	return Judge(b.x.facts)
 }
 
-// states returns how each check went.
+// states returns the result of each check.
 func states(r *Report) map[string]State {
 	all := map[string]State{}
 	for _, c := range r.Checks {
@@ -127,8 +127,8 @@ func states(r *Report) map[string]State {
 
 func TestExamineWithoutAnAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, "10.58.4.2:4445", "10.58.4.3:4445")
-		time.Sleep(time.Minute) // their quick beats are long over: what comes quickly answers ours
+		b := newTestbed(t, "10.58.4.2:4445", "10.58.4.3:4445")
+		time.Sleep(time.Minute) // let the startup beats pass, so any extra beats are replies to the doctor
 		r := b.examine()
 		want := map[string]State{
 			"configuration": OK, "agent": Note, "interface": OK, "mtu": OK, "port": OK, "sending": OK, "ttl": OK, "loopback": OK,
@@ -142,25 +142,26 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 		}
 		f := b.x.facts
 		if l := f.Links[0]; l.Sent != 5 || l.Own != 5 { // at 0, 0.2, 0.4, 1.4 and 2.4 s
-			t.Errorf("%d beats left and %d came back, want 5", l.Sent, l.Own)
+			t.Errorf("sent %d beats and received %d back, want 5 of each", l.Sent, l.Own)
 		}
-		// Nobody can choose what the peers know of it.
+		// The doctor must announce itself so that no peer can choose it as a member.
 		for from, g := range b.peers {
 			nodes := g.Nodes(time.Now())
 			i := slices.IndexFunc(nodes, func(n *node.Node) bool { return n.ID == b.x.doctorID })
 			if i < 0 {
-				t.Errorf("%s has not heard the doctor", from)
+				t.Errorf("%s received no beat from the doctor", from)
 				continue
 			}
 			n := nodes[i]
 			if n.Name != "doctor on www1" || n.State != node.Leaving || len(n.Services) != 0 || n.Addr != f.Address {
-				t.Errorf("%s heard %+v", from, n)
+				t.Errorf("%s sees the doctor as %+v", from, n)
 			}
 		}
-		// Each of them answers our first beats at once, 200 ms apart: those of a second's rhythm would be 3 or 4.
+		// Each peer replies at once to the doctor's first beats, which are 200 ms apart. Regular
+		// beats alone would be 3 or 4.
 		for _, s := range f.Links[0].Sources {
 			if s.Count[kindAccepted] < 5 {
-				t.Errorf("%v has sent %d beats", s.From, s.Count[kindAccepted])
+				t.Errorf("%v sent %d beats, want at least 5", s.From, s.Count[kindAccepted])
 			}
 		}
 	})
@@ -168,7 +169,7 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 
 func TestExamineWithRunningAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, "10.58.4.2:4445")
+		b := newTestbed(t, "10.58.4.2:4445")
 		b.start(1, addrPort("10.58.4.1:4445"))
 		sent := uint64(100)
 		b.x.opt.Agent = func(context.Context) (*Agent, error) {
@@ -186,7 +187,7 @@ func TestExamineWithRunningAgent(t *testing.T) {
 		}
 		f := b.x.facts
 		if f.Agent.Sent != 50 || f.Agent.Rejected[0].N != 5 {
-			t.Errorf("in the meantime it sent %d and dropped %v, want 50 and 5", f.Agent.Sent, f.Agent.Rejected)
+			t.Errorf("during the examination the agent sent %d and dropped %v, want 50 and 5", f.Agent.Sent, f.Agent.Rejected)
 		}
 		for _, n := range b.peers["10.58.4.2"].Nodes(time.Now()) {
 			if n.ID == b.x.doctorID {
@@ -198,11 +199,11 @@ func TestExamineWithRunningAgent(t *testing.T) {
 
 func TestExamineOneWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, "10.58.4.2:4445", "10.58.4.3:4445")
+		b := newTestbed(t, "10.58.4.2:4445", "10.58.4.3:4445")
 		b.peers["10.58.4.2"].SetAccept([]netip.Prefix{prefix("10.58.4.2/32")})
 		r := b.examine()
 		if s := states(r); s["peers"] != OK || s["hears"] != Fail || r.Failed != 1 || !strings.Contains(r.Verdict, "one-way traffic: this host receives beats from www2 (10.58.4.2)") {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want only the hears check to fail", r)
 		}
 	})
 }
@@ -210,64 +211,64 @@ func TestExamineOneWay(t *testing.T) {
 func TestExamineWithoutPeers(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		alter func(b *bed)
+		alter func(b *testbed)
 		want  State
 	}{
-		{"nobody else is there", func(*bed) {}, Fail},
-		{"the network is cut", func(b *bed) {
+		{"no peers", func(*testbed) {}, Fail},
+		{"network partition", func(b *testbed) {
 			b.start(2, addrPort("10.58.4.2:4445"))
 			b.network.Partition([]netip.Addr{addr("10.58.4.2")})
 		}, Fail},
-		{"nothing to examine", func(b *bed) { b.x.facts.Send = nil }, ""},
+		{"nothing to examine", func(b *testbed) { b.x.facts.Send = nil }, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t)
+				b := newTestbed(t)
 				c.alter(b)
 				r := b.examine()
 				if got := states(r)["peers"]; got != c.want || len(b.asked) > 0 {
-					t.Errorf("peers: %q, want %q; asked %v\n%+v", got, c.want, b.asked, r)
+					t.Errorf("peers: got %q, want %q; queried %v\n%+v", got, c.want, b.asked, r)
 				}
 			})
 		})
 	}
 }
 
-// A peer may announce where it likes; the doctor connects to no address that is not accepted.
+// A peer can announce any address. The doctor connects only to accepted ones.
 func TestExamineQueriesOnlyAcceptedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t)
+		b := newTestbed(t)
 		h := www(8)
 		h.Addr = addrPort("192.0.2.1:80")
 		go func() {
 			time.Sleep(time.Second)
-			b.network.Inject(addrPort("10.58.4.8:4445"), announced(t, h, "web", nil))
+			b.network.Inject(addrPort("10.58.4.8:4445"), beatDatagram(t, h, "web", nil))
 			far := www(9)
-			b.network.Inject(addrPort("192.0.2.9:4445"), announced(t, far, "web", nil))
+			b.network.Inject(addrPort("192.0.2.9:4445"), beatDatagram(t, far, "web", nil))
 		}()
 		r := b.examine()
 		if len(b.x.facts.Answers) != 0 || states(r)["address"] != Fail {
-			t.Errorf("asked %v\n%+v", b.x.facts.Answers, r)
+			t.Errorf("got responses %v, want none and a failed address check\n%+v", b.x.facts.Answers, r)
 		}
 	})
 }
 
 func TestExamineIsInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, "10.58.4.2:4445")
+		b := newTestbed(t, "10.58.4.2:4445")
 		b.x.opt.For = time.Hour
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		start := time.Now()
 		if err := b.x.run(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > 2*time.Second {
-			t.Errorf("%v after %v", err, time.Since(start))
+			t.Errorf("got %v after %v, want a deadline error within 2s", err, time.Since(start))
 		}
 	})
 }
 
 func TestExaminePortInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t)
+		b := newTestbed(t)
 		b.x.sys.procFS = proc()
 		b.x.sys.openTransport = func(d gossip.Destination, _ gossip.SocketConfig) (gossip.Transport, error) {
 			return nil, fmt.Errorf("listen on port %d: %w", d.Addr.Port(), os.NewSyscallError("bind", syscall.EADDRINUSE))
@@ -275,12 +276,12 @@ func TestExaminePortInUse(t *testing.T) {
 		r := b.examine()
 		i := slices.IndexFunc(r.Checks, func(c Result) bool { return c.Check == "port" })
 		if i < 0 || r.Checks[i].State != Fail || !strings.Contains(r.Checks[i].Text, "backhand (pid 12) and dnsmasq (pid 7)") {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want a failed port check that names both processes", r)
 		}
 	})
 }
 
-// fakeWire has seen these.
+// fakeWire is a sniffer that reports packets from the given addresses.
 type fakeWire struct {
 	from   []netip.Addr
 	closed chan struct{}
@@ -300,10 +301,10 @@ func (w *fakeWire) Close() error { close(w.closed); return nil }
 
 func TestExamineWithPacketCapture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, "10.58.4.2:4445")
+		b := newTestbed(t, "10.58.4.2:4445")
 		b.x.sys.openSniffer = func(ifi string, to netip.AddrPort) (sniffer, error) {
 			if ifi != "eth0" || to != addrPort("239.255.221.20:4445") {
-				t.Errorf("listens on %s for %v", ifi, to)
+				t.Errorf("sniffer opened on %s for %v, want eth0 and the multicast group", ifi, to)
 			}
 			return &fakeWire{[]netip.Addr{addr("10.58.4.2"), addr("10.58.4.7"), addr("10.58.4.2")}, make(chan struct{})}, nil
 		}
@@ -317,7 +318,7 @@ func TestExamineWithPacketCapture(t *testing.T) {
 
 func TestExamineFindsBeatsOnOtherInterface(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t)
+		b := newTestbed(t)
 		f := healthy().second()
 		b.x.sys.listInterfaces = func() ([]Interface, error) { return f.Interfaces, nil }
 		other := gossiptest.NewNetwork(2)

@@ -15,7 +15,7 @@ func prefix(s string) netip.Prefix     { return netip.MustParsePrefix(s) }
 
 const groupText = "239.255.221.20:4445,1"
 
-// www returns peer i as it announces itself.
+// www returns the announcement of peer i.
 func www(i byte) Heard {
 	a := netip.AddrFrom4([4]byte{10, 58, 4, i})
 	return Heard{
@@ -23,14 +23,15 @@ func www(i byte) Heard {
 	}
 }
 
-// beats returns a source of n beats of one kind, by the nodes if they were taken.
+// beats returns a source of n datagrams of one kind. For accepted beats, nodes are the senders.
 func beats(from string, k datagramKind, n int, nodes ...Heard) Source {
 	s := Source{From: addr(from), Nodes: nodes}
 	s.Count[k] = n
 	return s
 }
 
-// healthy returns the facts of a host www1 that hears www2 and www3, and whom both hear. No agent runs on it.
+// healthy returns the facts of a host www1 that exchanges beats with www2 and www3. No agent runs
+// on it.
 func healthy() *Facts {
 	const up = net.FlagUp | net.FlagRunning
 	group, err := gossip.ParseDestination(groupText)
@@ -71,13 +72,13 @@ func healthy() *Facts {
 	}
 }
 
-// alone takes all peers away, as if nothing of them came.
+// withoutPeers removes everything that was received from peers.
 func (f *Facts) withoutPeers() *Facts {
 	f.Links[0].Sources, f.Links[0].Wire, f.Answers = nil, nil, nil
 	return f
 }
 
-// withAgent has the agent of this host run, which knows the same peers.
+// withAgent adds a running agent that knows the same peers.
 func (f *Facts) withAgent() *Facts {
 	f.Agent = &Agent{
 		ID: node.ID{1}.String(), Name: "www1", Cluster: "web", State: "up", ConfigHash: f.Hash, Uptime: 10 * time.Minute, Sent: 5,

@@ -16,9 +16,10 @@ import (
 	"backhand/gossip/node"
 )
 
-var update = flag.Bool("update", false, "write testdata/judge.txt anew")
+var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
 
-// judged are sets of facts, and which checks they fail. What is printed of each stands in testdata/judge.txt.
+// judged lists changes to the healthy facts and the checks that must then fail. The reports are in
+// testdata/judge.txt, under the names of the cases.
 var judged = []struct {
 	name   string
 	change func(f *Facts)
@@ -237,7 +238,7 @@ var judged = []struct {
 	}, "identity hears"},
 }
 
-// second gives the host another interface.
+// second adds a second interface to the host.
 func (f *Facts) second() *Facts {
 	f.Interfaces = append(f.Interfaces, Interface{
 		Name: "eth1", Flags: net.FlagUp | net.FlagRunning | net.FlagMulticast, MTU: 1500, Addrs: []netip.Prefix{prefix("10.9.9.1/24")},
@@ -251,7 +252,7 @@ func (f *Facts) toBroadcast(to string) *Facts {
 	return f
 }
 
-// withKey gives the host, and all peers, a key.
+// withKey gives the host and all peers the same key.
 func (f *Facts) withKey(id uint8) *Facts {
 	f.Held, f.Sealing = []node.KeyMark{{ID: id, Mark: 42}}, id
 	for i := range f.Links[0].Sources {
@@ -261,7 +262,7 @@ func (f *Facts) withKey(id uint8) *Facts {
 	return f
 }
 
-// unreadable makes the beats of all peers be of that kind.
+// unreadable changes the beats of all peers to kind k.
 func (f *Facts) unreadable(k datagramKind, key uint8) *Facts {
 	f.Answers = nil
 	for i, s := range f.Links[0].Sources {
@@ -281,7 +282,7 @@ func (f *Facts) withoutPeersButAnswers() *Facts {
 	return f
 }
 
-// toPeers has beats go to gossip.peers instead of a group.
+// toPeers switches from multicast to unicast with gossip.peers.
 func (f *Facts) toPeers() *Facts {
 	f.Send, f.Listen = nil, addrPort("10.58.4.1:4445")
 	f.Config.Peers = []gossip.Peer{{Host: "10.58.4.2", Port: 4445}, {Host: "web.example.com", Port: 4445}}
@@ -295,7 +296,8 @@ func (f *Facts) toPeers() *Facts {
 	return f
 }
 
-// toSeeds has memberlist carry the beats, whose seeds answer like that.
+// toSeeds switches to memberlist with two seeds. The arguments are their dial errors, or empty for
+// success.
 func (f *Facts) toSeeds(two, three string) *Facts {
 	f.Send, f.Links = nil, nil
 	f.Members = true
@@ -323,7 +325,7 @@ func TestJudge(t *testing.T) {
 			}
 		}
 		if got := strings.Join(failed, " "); got != c.failed || r.Failed != len(failed) {
-			t.Errorf("%s: %q failed (%d), want %q", c.name, got, r.Failed, c.failed)
+			t.Errorf("%s: got failed checks %q (Failed = %d), want %q", c.name, got, r.Failed, c.failed)
 		}
 		fmt.Fprintf(&all, "-- %s --\n", c.name)
 		if err := r.WriteText(&all); err != nil {
@@ -338,27 +340,27 @@ func TestJudge(t *testing.T) {
 	}
 	want, err := os.ReadFile(golden)
 	if err != nil {
-		t.Fatalf("%v; go test -update writes it", err)
+		t.Fatalf("%v; run go test -update to create it", err)
 	}
 	if diff := cmp.Diff(string(want), all.String()); diff != "" {
-		t.Errorf("%s (go test -update writes it anew, if that is meant):\n%s", golden, diff)
+		t.Errorf("%s differs (run go test -update if the change is intended):\n%s", golden, diff)
 	}
 }
 
-// Judge looks at nothing but the facts, changes none of them, and does not depend on what is missing.
+// Judge depends only on the facts, does not modify them, and tolerates missing ones.
 func TestJudgeIsPure(t *testing.T) {
 	for _, c := range judged {
 		f := healthy()
 		c.change(f)
 		first := Judge(f)
 		if diff := cmp.Diff(first, Judge(f)); diff != "" {
-			t.Errorf("%s: judged again: %s", c.name, diff)
+			t.Errorf("%s: a second call gave a different report: %s", c.name, diff)
 		}
 	}
-	Judge(&Facts{Config: Config{Send: []gossip.Destination{{}}}, Links: []Link{{}}}) // nothing is known
+	Judge(&Facts{Config: Config{Send: []gossip.Destination{{}}}, Links: []Link{{}}}) // must not panic on empty facts
 }
 
-// What strangers write reaches nobody's terminal, by whatever way.
+// Control characters from untrusted peers must not reach any part of the report.
 func TestReportHasNoControlCharacters(t *testing.T) {
 	for _, c := range judged {
 		f := healthy()
@@ -370,10 +372,10 @@ func TestReportHasNoControlCharacters(t *testing.T) {
 		}
 		for _, s := range texts {
 			if node.Printable(s) != s || strings.ContainsAny(s, "\x1b\n\a\u202e") {
-				t.Errorf("%s: %q", c.name, s)
+				t.Errorf("%s: unprintable text %q", c.name, s)
 			}
 			if len(s) > 1000 {
-				t.Errorf("%s: %d bytes: %.80q", c.name, len(s), s)
+				t.Errorf("%s: got %d bytes, want at most 1000: %.80q", c.name, len(s), s)
 			}
 		}
 	}

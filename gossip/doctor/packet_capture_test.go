@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// packet4 returns an IPv4 packet with so many words of options.
+// packet4 returns an IPv4 packet with the given number of 32-bit option words.
 func packet4(protocol byte, options int, fragment uint16, port uint16) []byte {
 	b := make([]byte, 20+4*options+8)
 	b[0], b[9] = byte(0x45+options), protocol
@@ -27,7 +27,7 @@ func packet6(protocol byte, port uint16) []byte {
 	return b
 }
 
-// The kernel runs these filters; here x/net/bpf does.
+// In production the kernel runs these filters. The test uses the VM of x/net/bpf.
 func TestBPFFilters(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -38,13 +38,13 @@ func TestBPFFilters(t *testing.T) {
 		{"a datagram to the port", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x4000, 4445), true},
 		{"with options", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 3, 0, 4445), true},
 		{"to another port", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4446), false},
-		{"of TCP", udpFilterIPv4(4445), packet4(unix.IPPROTO_TCP, 0, 0, 4445), false},
+		{"TCP", udpFilterIPv4(4445), packet4(unix.IPPROTO_TCP, 0, 0, 4445), false},
 		{"the first fragment", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2000, 4445), true},
 		{"a later fragment", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0x2010, 4445), false},
-		{"cut off", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4445)[:21], false},
-		{"of IPv6, to the port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4445), true},
-		{"of IPv6, to another port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4446), false},
-		{"of IPv6, by TCP", udpFilterIPv6(4445), packet6(unix.IPPROTO_TCP, 4445), false},
+		{"truncated", udpFilterIPv4(4445), packet4(unix.IPPROTO_UDP, 0, 0, 4445)[:21], false},
+		{"IPv6 to the port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4445), true},
+		{"IPv6 to another port", udpFilterIPv6(4445), packet6(unix.IPPROTO_UDP, 4446), false},
+		{"IPv6 TCP", udpFilterIPv6(4445), packet6(unix.IPPROTO_TCP, 4445), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			vm, err := bpf.NewVM(c.filter)
@@ -56,7 +56,7 @@ func TestBPFFilters(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := n > 0; got != c.want {
-				t.Errorf("taken: %v, want %v", got, c.want)
+				t.Errorf("accepted = %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -70,7 +70,7 @@ func TestParseIPAddrs(t *testing.T) {
 		{"IPv4", "10.58.4.2", "239.255.221.20", packet4(17, 0, 0, 1)},
 		{"IPv6", "fe00::", "ff00::", packet6(17, 1)},
 		{"nothing", "", "", nil},
-		{"half a header", "", "", packet4(17, 0, 0, 1)[:19]},
+		{"truncated header", "", "", packet4(17, 0, 0, 1)[:19]},
 		{"another protocol", "", "", make([]byte, 60)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestParseIPAddrs(t *testing.T) {
 				wantFrom, wantTo = addr(c.from), addr(c.to)
 			}
 			if from, to := parseIPAddrs(c.packet); from != wantFrom || to != wantTo {
-				t.Errorf("got %v, %v", from, to)
+				t.Errorf("got %v, %v; want %v, %v", from, to, wantFrom, wantTo)
 			}
 		})
 	}
@@ -90,7 +90,7 @@ func FuzzParseIPAddrs(f *testing.F) {
 	f.Add(packet6(17, 1))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if from, to := parseIPAddrs(b); from.IsValid() != to.IsValid() {
-			t.Errorf("from %v to %v", from, to)
+			t.Errorf("got from %v, to %v; want both or neither valid", from, to)
 		}
 	})
 }

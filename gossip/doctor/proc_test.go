@@ -80,9 +80,9 @@ func TestUDPPortOwners(t *testing.T) {
 		port uint16
 		want []string
 	}{
-		{"two programs share it", 4445, []string{"backhand (pid 12)", "dnsmasq (pid 7)"}},
-		{"one has it", 4446, []string{"other (pid 13)"}},
-		{"nobody has it", 4447, nil},
+		{"shared by two processes", 4445, []string{"backhand (pid 12)", "dnsmasq (pid 7)"}},
+		{"one process", 4446, []string{"other (pid 13)"}},
+		{"unused port", 4447, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := udpPortOwners(proc(), c.port); !slices.Equal(got, c.want) {
@@ -90,10 +90,10 @@ func TestUDPPortOwners(t *testing.T) {
 			}
 		})
 	}
-	t.Run("of other users nothing is known", func(t *testing.T) {
+	t.Run("processes of other users are not visible", func(t *testing.T) {
 		p := fstest.MapFS{"net/udp": file(udpText), "7/comm": file("dnsmasq\n")}
 		if got := udpPortOwners(p, 4445); got != nil {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want nil", got)
 		}
 	})
 }
@@ -106,7 +106,7 @@ func TestIsBoundByAgent(t *testing.T) {
 	}
 }
 
-// No text makes a parser panic, or tell what cannot be.
+// No input may make a parser panic or return an invalid value.
 func FuzzProc(f *testing.F) {
 	for _, s := range []string{igmpText, routeText, netstatText, snmpText, udpText, unixText, ""} {
 		f.Add(s)

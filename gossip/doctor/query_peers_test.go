@@ -37,23 +37,23 @@ func TestParseStatusPage(t *testing.T) {
 		want       Answer
 		err        bool
 	}{
-		{"it lists us, with two farms", page(row(others, "0.1") + "," + row(ours, "1.5") + "," + row(ours, "1.5")), listed, false},
-		{"it lists others", page(row(others, "0.1")), known, false},
-		{"it lists nobody", page(""), known, false},
+		{"lists this node in two farms", page(row(others, "0.1") + "," + row(ours, "1.5") + "," + row(ours, "1.5")), listed, false},
+		{"lists only other nodes", page(row(others, "0.1")), known, false},
+		{"no rows", page(""), known, false},
 		{"a physical has neither id nor host", page(`{"name": "app1", "physical": true}`), known, false},
-		{"an id without a host says nothing", page(`{"id": "` + ours + `"}`), known, false},
-		{"a page without rows is none", `{"now": "2026-11-22T07:00:37Z"}`, Answer{}, true},
-		{"HTML is none", `<!DOCTYPE html>`, Answer{}, true},
-		{"a list is none", `[]`, Answer{}, true},
-		{"a page that was cut off is none", page(row(ours, "1.5"))[:200], Answer{}, true},
-		{"an age below 0 is 0", page(row(ours, "-5")), func() Answer { a := listed; a.Age = 0; return a }(), false},
-		{"an age without end is long", page(row(ours, "1e300")), func() Answer { a := listed; a.Age = 1e6 * time.Second; return a }(), false},
+		{"a row without a host is ignored", page(`{"id": "` + ours + `"}`), known, false},
+		{"missing rows key", `{"now": "2026-11-22T07:00:37Z"}`, Answer{}, true},
+		{"HTML", `<!DOCTYPE html>`, Answer{}, true},
+		{"JSON array", `[]`, Answer{}, true},
+		{"truncated page", page(row(ours, "1.5"))[:200], Answer{}, true},
+		{"negative age is clamped to 0", page(row(ours, "-5")), func() Answer { a := listed; a.Age = 0; return a }(), false},
+		{"huge age is capped", page(row(ours, "1e300")), func() Answer { a := listed; a.Age = 1e6 * time.Second; return a }(), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got Answer
 			err := parseStatusPage(strings.NewReader(c.page), []node.ID{{1}, {9}}, &got, at)
 			if (err != nil) != c.err {
-				t.Fatalf("error %v, want one: %v", err, c.err)
+				t.Fatalf("got error %v, want error = %v", err, c.err)
 			}
 			if diff := cmp.Diff(c.want, got, byValue); err == nil && diff != "" {
 				t.Error(diff)
@@ -62,13 +62,13 @@ func TestParseStatusPage(t *testing.T) {
 	}
 }
 
-// A page may have as many counts as it likes; few are kept.
+// Only a few of a page's drop counters are kept, and their names are truncated.
 func TestParseStatusPageIsBounded(t *testing.T) {
 	counts := strings.Repeat(`{"name": "`+strings.Repeat("x", 1000)+`", "n": 1},`, 1000)
 	var a Answer
 	err := parseStatusPage(strings.NewReader(`{"beats": {"rejected": [`+strings.TrimSuffix(counts, ",")+`]}, "rows": []}`), []node.ID{{1}}, &a, time.Now())
 	if err != nil || len(a.Rejected) != maxDropReasons || len(a.Rejected[0].Name) != maxReasonLen {
-		t.Errorf("%d counts, %v", len(a.Rejected), err)
+		t.Errorf("got %d counters, error %v; want maxDropReasons with truncated names", len(a.Rejected), err)
 	}
 }
 
@@ -82,10 +82,10 @@ func FuzzParseStatusPage(f *testing.F) {
 		var a Answer
 		err := parseStatusPage(strings.NewReader(text), []node.ID{{1}}, &a, time.Unix(0, 0))
 		if a.Age < 0 || len(a.Rejected) > maxDropReasons {
-			t.Errorf("%+v", a)
+			t.Errorf("got a negative age or too many counters: %+v", a)
 		}
 		if err == nil && json.NewDecoder(strings.NewReader(text)).Decode(new(json.RawMessage)) != nil {
-			t.Errorf("no JSON, and no error: %q", text)
+			t.Errorf("accepted invalid JSON: %q", text)
 		}
 	})
 }

@@ -14,8 +14,8 @@ import (
 
 var byValue = cmp.Options{cmpopts.EquateComparable(netip.AddrPort{}, netip.Addr{}), cmpopts.EquateEmpty()}
 
-// announced returns the datagram of a node, in that cluster and sealed by those keys.
-func announced(t *testing.T, h Heard, cluster string, keys *wire.Keyring) []byte {
+// beatDatagram returns a node's beat for the cluster, encrypted if keys is not nil.
+func beatDatagram(t *testing.T, h Heard, cluster string, keys *wire.Keyring) []byte {
 	t.Helper()
 	n := node.Node{
 		ID: h.ID, Name: h.Name, Addr: h.Addr, Boot: 1, Sequence: 1, State: node.Up, VersionMin: 1, VersionMax: 1, Interval: 1e9,
@@ -28,8 +28,8 @@ func announced(t *testing.T, h Heard, cluster string, keys *wire.Keyring) []byte
 	return parts[0]
 }
 
-// noted returns the datagram of a note.
-func noted(t *testing.T, id node.ID, keys *wire.Keyring) []byte {
+// noteDatagram returns a note from the node id.
+func noteDatagram(t *testing.T, id node.ID, keys *wire.Keyring) []byte {
 	t.Helper()
 	b, err := wire.AppendNote(nil, &wire.Note{ID: id, Boot: 1, Sequence: 1, Payload: []byte("a note")}, wire.HashCluster("web"), keys)
 	if err != nil {
@@ -55,7 +55,7 @@ func TestDatagramCounter(t *testing.T) {
 	sealed.Key, sealed.Keys = 1, enforce.Held()
 	own := www(1)
 	other := own
-	other.ID = node.ID{77} // the agent of this host, which could not be asked for its id
+	other.ID = node.ID{77} // this host's agent, whose ID could not be queried
 	elsewhere := own
 	elsewhere.Addr = addrPort("10.58.4.2:80")
 	clone := elsewhere
@@ -74,29 +74,29 @@ func TestDatagramCounter(t *testing.T) {
 		sources []Source
 		clones  []Heard
 	}{
-		{"a beat", announced(t, two2, "web", nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
-		{"of an address in IPv6 form", announced(t, two2, "web", nil), "::ffff:10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
-		{"a sealed beat", announced(t, two2, "web", enforce), "10.58.4.2", enforce, 0, at("10.58.4.2", kindAccepted, 0, sealed), nil},
-		{"a sealed beat, and no key", announced(t, two2, "web", enforce), "10.58.4.2", nil, 0, at("10.58.4.2", kindUnknownKey, 1), nil},
-		{"of a key that is not held", announced(t, two2, "web", keyring(t, "web", wire.Enforce, two)), "10.58.4.2", enforce, 0, at("10.58.4.2", kindUnknownKey, 2), nil},
-		{"of another key of that number", announced(t, two2, "web", keyring(t, "web", wire.Enforce, wire.NewKey(1))), "10.58.4.2", enforce, 0, at("10.58.4.2", kindKeyMismatch, 1), nil},
-		{"an unsealed beat, and only sealed ones are taken", announced(t, two2, "web", nil), "10.58.4.2", enforce, 0, at("10.58.4.2", kindUnencrypted, 0), nil},
-		{"an unsealed beat, and any is taken", announced(t, two2, "web", nil), "10.58.4.2", keyring(t, "web", wire.Permissive, one), 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
-		{"of another cluster", announced(t, two2, "wbe", nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindOtherCluster, 0), nil},
-		{"of another version", append([]byte("BKHD\x07"), make([]byte, 100)...), "10.58.4.2", nil, 0, at("10.58.4.2", kindOtherVersion, 0), nil},
-		{"no beat", []byte("hello, is this the right port?"), "10.58.4.2", nil, 0, at("10.58.4.2", kindNotBeat, 0), nil},
+		{"a beat", beatDatagram(t, two2, "web", nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
+		{"IPv4-mapped source", beatDatagram(t, two2, "web", nil), "::ffff:10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
+		{"encrypted beat", beatDatagram(t, two2, "web", enforce), "10.58.4.2", enforce, 0, at("10.58.4.2", kindAccepted, 0, sealed), nil},
+		{"encrypted beat without keys", beatDatagram(t, two2, "web", enforce), "10.58.4.2", nil, 0, at("10.58.4.2", kindUnknownKey, 1), nil},
+		{"unknown key", beatDatagram(t, two2, "web", keyring(t, "web", wire.Enforce, two)), "10.58.4.2", enforce, 0, at("10.58.4.2", kindUnknownKey, 2), nil},
+		{"different key with the same ID", beatDatagram(t, two2, "web", keyring(t, "web", wire.Enforce, wire.NewKey(1))), "10.58.4.2", enforce, 0, at("10.58.4.2", kindKeyMismatch, 1), nil},
+		{"unencrypted beat in enforce mode", beatDatagram(t, two2, "web", nil), "10.58.4.2", enforce, 0, at("10.58.4.2", kindUnencrypted, 0), nil},
+		{"unencrypted beat in permissive mode", beatDatagram(t, two2, "web", nil), "10.58.4.2", keyring(t, "web", wire.Permissive, one), 0, at("10.58.4.2", kindAccepted, 0, two2), nil},
+		{"another cluster", beatDatagram(t, two2, "wbe", nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindOtherCluster, 0), nil},
+		{"another version", append([]byte("BKHD\x07"), make([]byte, 100)...), "10.58.4.2", nil, 0, at("10.58.4.2", kindOtherVersion, 0), nil},
+		{"not a beat", []byte("hello, is this the right port?"), "10.58.4.2", nil, 0, at("10.58.4.2", kindNotBeat, 0), nil},
 		{"nothing", nil, "10.58.4.2", nil, 0, at("10.58.4.2", kindNotBeat, 0), nil},
-		{"a beat that was cut off", announced(t, two2, "web", nil)[:60], "10.58.4.2", nil, 0, at("10.58.4.2", kindMalformed, 0), nil},
-		{"our own", announced(t, own, "web", nil), "10.58.4.1", nil, 1, nil, nil},
-		{"of the agent of this host, whose id is not known", announced(t, other, "web", nil), "10.58.4.1", nil, 1, nil, nil},
-		{"of another agent on this host", announced(t, two2, "web", nil), "10.58.4.1", nil, 0, at("10.58.4.1", kindAccepted, 0, func() Heard { h := two2; h.From = addr("10.58.4.1"); return h }()), nil},
-		{"our own agent's, which has other keys by now", announced(t, own, "web", enforce), "10.58.4.1", nil, 1, at("10.58.4.1", kindUnknownKey, 1), nil},
-		{"a note", noted(t, node.ID{2}, nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0), nil},
-		{"a sealed note, and no key", noted(t, node.ID{2}, enforce), "10.58.4.2", nil, 0, at("10.58.4.2", kindUnknownKey, 1), nil},
-		{"a note of our own", noted(t, node.ID{1}, nil), "10.58.4.1", nil, 0, nil, nil},
-		{"a note with our own id, from another host", noted(t, node.ID{1}, nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0), nil},
-		{"a note that was cut off", noted(t, node.ID{2}, nil)[:50], "10.58.4.2", nil, 0, at("10.58.4.2", kindMalformed, 0), nil},
-		{"our own id, from another host", announced(t, elsewhere, "web", nil), "10.58.4.2", nil, 0, nil, []Heard{clone}},
+		{"truncated beat", beatDatagram(t, two2, "web", nil)[:60], "10.58.4.2", nil, 0, at("10.58.4.2", kindMalformed, 0), nil},
+		{"own beat", beatDatagram(t, own, "web", nil), "10.58.4.1", nil, 1, nil, nil},
+		{"local agent with an unknown ID", beatDatagram(t, other, "web", nil), "10.58.4.1", nil, 1, nil, nil},
+		{"another agent on this host", beatDatagram(t, two2, "web", nil), "10.58.4.1", nil, 0, at("10.58.4.1", kindAccepted, 0, func() Heard { h := two2; h.From = addr("10.58.4.1"); return h }()), nil},
+		{"own agent with different keys", beatDatagram(t, own, "web", enforce), "10.58.4.1", nil, 1, at("10.58.4.1", kindUnknownKey, 1), nil},
+		{"a note", noteDatagram(t, node.ID{2}, nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0), nil},
+		{"encrypted note without keys", noteDatagram(t, node.ID{2}, enforce), "10.58.4.2", nil, 0, at("10.58.4.2", kindUnknownKey, 1), nil},
+		{"own note", noteDatagram(t, node.ID{1}, nil), "10.58.4.1", nil, 0, nil, nil},
+		{"note with our ID from another host", noteDatagram(t, node.ID{1}, nil), "10.58.4.2", nil, 0, at("10.58.4.2", kindAccepted, 0), nil},
+		{"truncated note", noteDatagram(t, node.ID{2}, nil)[:50], "10.58.4.2", nil, 0, at("10.58.4.2", kindMalformed, 0), nil},
+		{"beat with our ID from another host", beatDatagram(t, elsewhere, "web", nil), "10.58.4.2", nil, 0, nil, []Heard{clone}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := healthy()
@@ -105,7 +105,7 @@ func TestDatagramCounter(t *testing.T) {
 			y := x.newDatagramCounter()
 			y.record(c.b, addr(c.from))
 			if y.ownBeats != c.own {
-				t.Errorf("%d of our own, want %d", y.ownBeats, c.own)
+				t.Errorf("got %d own beats, want %d", y.ownBeats, c.own)
 			}
 			if diff := cmp.Diff(c.sources, y.sortedSources(), byValue); diff != "" {
 				t.Error(diff)
@@ -117,7 +117,7 @@ func TestDatagramCounter(t *testing.T) {
 	}
 }
 
-// What strangers make up does not fill the memory, and is seen to be too much.
+// Untrusted senders cannot make the counter grow without limit, and the overflow is recorded.
 func TestDatagramCounterIsBounded(t *testing.T) {
 	x := &examination{facts: healthy(), doctorID: node.ID{99}}
 	y := x.newDatagramCounter()
@@ -129,18 +129,18 @@ func TestDatagramCounterIsBounded(t *testing.T) {
 	h := www(2)
 	for i := range byte(maxNodesPerSource + 10) {
 		h.ID = node.ID{2, i}
-		y.record(announced(t, h, "web", nil), addr("172.16.0.0"))
+		y.record(beatDatagram(t, h, "web", nil), addr("172.16.0.0"))
 	}
 	if len(y.sources) != maxSources || !y.overflowed || len(y.sortedSources()[0].Nodes) != maxNodesPerSource {
-		t.Errorf("%d sources (more: %v), %d nodes", len(y.sources), y.overflowed, len(y.sortedSources()[0].Nodes))
+		t.Errorf("got %d sources (overflowed: %v) and %d nodes, want both at their limits", len(y.sources), y.overflowed, len(y.sortedSources()[0].Nodes))
 	}
 	l := Link{Crowded: true, Wire: []Arrival{{addr("10.58.4.9"), 1}}}
 	if got := l.undeliveredSenders(); got != nil {
-		t.Errorf("who found no room is taken for lost: %v", got)
+		t.Errorf("senders beyond the limit are reported as undelivered: %v", got)
 	}
 }
 
-// The keys that a node holds are in the first part of a beat alone.
+// Only the first part of a beat lists the node's keys.
 func TestLaterBeatPartsPreserveKeyList(t *testing.T) {
 	h := www(2)
 	h.Keys = []node.KeyMark{{ID: 1, Mark: 7}}
@@ -150,6 +150,6 @@ func TestLaterBeatPartsPreserveKeyList(t *testing.T) {
 	later.State = node.Draining
 	s.recordNode(later)
 	if len(s.Nodes) != 1 || !slices.Equal(s.Nodes[0].Keys, h.Keys) || s.Nodes[0].State != node.Draining {
-		t.Errorf("got %+v", s.Nodes)
+		t.Errorf("got %+v, want one draining node with its keys", s.Nodes)
 	}
 }

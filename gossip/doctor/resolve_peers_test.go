@@ -14,7 +14,7 @@ import (
 	"backhand/gossip"
 )
 
-// zone is a name service.
+// zone is a fake DNS resolver.
 type zone struct {
 	hosts map[string][]netip.Addr
 	srv   map[string][]*net.SRV
@@ -50,12 +50,12 @@ func TestResolvePeers(t *testing.T) {
 	}{
 		{"an address", "10.58.4.9:4445", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.9:4445")}}},
 		{"our own address", "10.58.4.1:4445", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.1:4445")}, Self: true}},
-		{"a name of two", "web.example.com:4445", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.2:4445"), addrPort("10.58.4.3:4445")}}},
+		{"a name with two addresses", "web.example.com:4445", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.2:4445"), addrPort("10.58.4.3:4445")}}},
 		{"our own name", "www1.example.com:4445", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.1:4445")}, Self: true}},
-		{"a name of nobody", "gone.example.com:4445", Place{Error: "no such host"}},
-		{"SRV records, of which one leads to nobody", "_backhand._udp.example.com", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.2:7"), addrPort("10.58.4.3:7")}}},
-		{"SRV records that lead to nobody", "_gone._udp.example.com", Place{Error: "no such host"}},
-		{"no SRV records, as the name service is dead", "_dead._udp.example.com", Place{Error: "the DNS lookup timed out"}},
+		{"unknown name", "gone.example.com:4445", Place{Error: "no such host"}},
+		{"SRV records with one unknown target", "_backhand._udp.example.com", Place{Addrs: []netip.AddrPort{addrPort("10.58.4.2:7"), addrPort("10.58.4.3:7")}}},
+		{"SRV records with only unknown targets", "_gone._udp.example.com", Place{Error: "no such host"}},
+		{"SRV lookup times out", "_dead._udp.example.com", Place{Error: "the DNS lookup timed out"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p, err := gossip.ParsePeer(c.peer)

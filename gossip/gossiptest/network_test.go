@@ -22,7 +22,7 @@ func TestNetworkIsATransport(t *testing.T) {
 	TestGroup(t, one.Addr(), func(*testing.T) gossip.Transport { return n.Transport(one) })
 }
 
-// collect returns what has come up to now, by its first byte.
+// collect returns the first byte of each datagram received so far.
 func collect(tr gossip.Transport) string {
 	synctest.Wait()
 	var got []byte
@@ -54,12 +54,12 @@ func TestConditions(t *testing.T) {
 		after      time.Duration
 		holds      func(got string) bool
 	}{
-		"good":         {Conditions{}, 0, func(s string) bool { return s == alphabet }},
-		"all lost":     {Conditions{Loss: 1}, time.Hour, func(s string) bool { return s == "" }},
-		"half lost":    {Conditions{Loss: 0.5}, 0, func(s string) bool { return len(s) > 5 && len(s) < 21 }},
-		"all twice":    {Conditions{Duplicate: 1}, 0, func(s string) bool { return len(s) == 52 }},
-		"not there":    {Conditions{Delay: time.Second}, 999 * time.Millisecond, func(s string) bool { return s == "" }},
-		"there by now": {Conditions{Delay: time.Second}, time.Second, func(s string) bool { return sorted(s) == alphabet }},
+		"good":             {Conditions{}, 0, func(s string) bool { return s == alphabet }},
+		"all lost":         {Conditions{Loss: 1}, time.Hour, func(s string) bool { return s == "" }},
+		"half lost":        {Conditions{Loss: 0.5}, 0, func(s string) bool { return len(s) > 5 && len(s) < 21 }},
+		"all duplicated":   {Conditions{Duplicate: 1}, 0, func(s string) bool { return len(s) == 52 }},
+		"before the delay": {Conditions{Delay: time.Second}, 999 * time.Millisecond, func(s string) bool { return s == "" }},
+		"after the delay":  {Conditions{Delay: time.Second}, time.Second, func(s string) bool { return sorted(s) == alphabet }},
 		"out of order": {Conditions{Jitter: time.Second}, time.Second, func(s string) bool {
 			return s != alphabet && sorted(s) == alphabet
 		}},
@@ -97,12 +97,12 @@ func TestPartition(t *testing.T) {
 		sendAll(t, a, "x")
 		sendAll(t, c, "y")
 		if got := heard(); got != "x x y" {
-			t.Errorf("cut: %q", got)
+			t.Errorf("partitioned: got %q, want \"x x y\"", got)
 		}
 		n.Partition()
 		sendAll(t, c, "z")
 		if got := heard(); got != "z z z" {
-			t.Errorf("healed: %q", got)
+			t.Errorf("healed: got %q, want \"z z z\"", got)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestReceiveQueueIsBounded(t *testing.T) {
 			n.Inject(two, []byte("x"))
 		}
 		if got := len(collect(a)); got != receiveQueueSize {
-			t.Errorf("%d datagrams wait, want %d", got, receiveQueueSize)
+			t.Errorf("%d datagrams are queued, want %d", got, receiveQueueSize)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 
 func TestHandOverAndTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		text := []byte(`[{"From":"10.58.4.7","Last":{"Ready":3,"Busy":1},"Ago":2000000000}]`) // as an agent has written it
+		text := []byte(`[{"From":"10.58.4.7","Last":{"Ready":3,"Busy":1},"Ago":2000000000}]`) // as a released agent writes it
 		for range 2 {
 			m := &Monitor{table: newHostTable()}
 			m.Set(Service{Farm: "web", Port: 80}, Links{Listen: struct{ gossip.Transport }{}})
@@ -18,7 +18,7 @@ func TestHandOverAndTakeOver(t *testing.T) {
 			all := m.AppendNodes(nil, time.Now(), nil)
 			if err != nil || len(all) != 1 || all[0].Addr.String() != "10.58.4.7:80" || all[0].Services[0].Workers != 4 ||
 				all[0].Age(time.Now()) != 2*time.Second {
-				t.Fatalf("it knows %+v, %v", all, err)
+				t.Fatalf("got nodes %+v, error %v; want the host from the handover state", all, err)
 			}
 			if text, err = m.HandOver(); err != nil {
 				t.Fatal(err)

@@ -15,19 +15,19 @@ import (
 	"backhand/gossip/node"
 )
 
-// t0 is when the tests begin.
+// t0 returns the start time of the tests.
 func t0() time.Time { return time.Unix(1_700_000_000, 0) }
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
-// web is a table for hosts that serve farm web at port 80, four requests at once.
-func web() *hostTable {
+// webTable returns a table whose hosts serve the farm web on port 80 with a capacity of 4.
+func webTable() *hostTable {
 	t := newHostTable()
 	t.setService(Service{Farm: "web", Port: 80, Capacity: 4})
 	return t
 }
 
-// names returns the names of the hosts that are listed beside these nodes.
+// names returns the sorted names of the hosts that the table adds to the given nodes.
 func names(t *hostTable, now time.Time, nodes ...*node.Node) []string {
 	var out []string
 	for _, n := range t.appendNodes(nodes, now, nil)[len(nodes):] {
@@ -38,14 +38,14 @@ func names(t *hostTable, now time.Time, nodes ...*node.Node) []string {
 }
 
 func TestHostBecomesANode(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 75, Busy: 5}, addr("10.58.4.2"), t0())
 	tab.recordMessage(Message{Ready: 70, Busy: 10}, addr("10.58.4.2"), t0().Add(time.Second))
 	nodes := tab.appendNodes(nil, t0().Add(3*time.Second), nil)
 	if len(nodes) != 1 {
-		t.Fatalf("%d nodes", len(nodes))
+		t.Fatalf("got %d nodes, want 1", len(nodes))
 	}
-	// The id is the same on every agent and for ever: sessions and hashes of chains go by it.
+	// The ID must be the same on all agents and versions, because sessions and hashes depend on it.
 	id, err := node.ParseID("91ab08d1494267a6d2eb5f2c2745844c")
 	if err != nil {
 		t.Fatal(err)
@@ -62,27 +62,27 @@ func TestHostBecomesANode(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if age := nodes[0].Age(t0().Add(3 * time.Second)); age != 2*time.Second {
-		t.Errorf("it is %v old", age)
+		t.Errorf("got age %v, want 2s", age)
 	}
 	if again := tab.appendNodes(nil, t0().Add(4*time.Second), nil); again[0] != nodes[0] {
-		t.Error("without a message between them, two looks give two nodes")
+		t.Error("the node was rebuilt although no message arrived")
 	}
 }
 
 func TestHostWithoutWorkersIsNotReady(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{}, addr("10.58.4.2"), t0())
 	tab.recordMessage(Message{Busy: 5}, addr("10.58.4.3"), t0())
 	for _, n := range tab.appendNodes(nil, t0(), nil) {
-		ready := n.Name == "10.58.4.3" // all of its workers are busy, and a request may wait for one
+		ready := n.Name == "10.58.4.3" // all its workers are busy, but requests can queue
 		if s := n.Services[0]; s.Ready != ready || (s.Why == "") != ready {
-			t.Errorf("%s: %+v", n.Name, s)
+			t.Errorf("%s: got service %+v, want Ready = %v", n.Name, s, ready)
 		}
 	}
 }
 
 func TestEachPortIsASeparateHost(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	for _, port := range []uint16{0, 8080, 80, 8080} {
 		tab.recordMessage(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0())
 	}
@@ -92,32 +92,32 @@ func TestEachPortIsASeparateHost(t *testing.T) {
 }
 
 func TestSilentHostsAreListedForAnHour(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	if got := names(tab, t0().Add(gossip.Shown-1)); len(got) != 1 {
-		t.Errorf("before the hour is over: %v", got)
+		t.Errorf("before expiry: got %v, want 1 host", got)
 	}
 	if got := names(tab, t0().Add(gossip.Shown)); got != nil {
-		t.Errorf("after the hour: %v", got)
+		t.Errorf("after expiry: got %v, want none", got)
 	}
 	if len(tab.hosts)+len(tab.hostsPerAddr) > 0 {
-		t.Errorf("left behind: %v %v", tab.hosts, tab.hostsPerAddr)
+		t.Errorf("the table still holds %v and %v", tab.hosts, tab.hostsPerAddr)
 	}
 }
 
 func TestClockSetBack(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0().Add(24*time.Hour))
 	nodes := tab.appendNodes(nil, t0(), nil)
 	if len(nodes) != 1 || !nodes[0].Heard.Equal(t0()) {
-		t.Errorf("got %+v, want its silence to count from now", nodes)
+		t.Errorf("got %+v, want one node with Heard set to now", nodes)
 	}
 	if got := names(tab, t0().Add(gossip.Shown)); got != nil {
-		t.Errorf("an hour later: %v", got)
+		t.Errorf("an hour later: got %v, want none", got)
 	}
 }
 
-// fill makes the table full of hosts that were heard at that time.
+// fill adds MaxHosts hosts that were last seen at the given time.
 func fill(tab *hostTable, at time.Time) {
 	for i := range MaxHosts {
 		tab.recordMessage(Message{Ready: 1}, netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), at)
@@ -125,30 +125,30 @@ func fill(tab *hostTable, at time.Time) {
 }
 
 func TestOnlySilentHostsAreEvicted(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	fill(tab, t0())
 	if n := len(tab.hosts); n != MaxHosts {
-		t.Fatalf("%d hosts", n)
+		t.Fatalf("got %d hosts, want MaxHosts", n)
 	}
 	newcomer := addr("10.58.4.2")
 	if tab.recordMessage(Message{Ready: 1}, newcomer, t0().Add(evictionAge-1)) {
-		t.Error("a newcomer took the place of the living")
+		t.Error("a new host evicted a live one")
 	}
 	later := t0().Add(evictionAge - 1)
-	tab.recordMessage(Message{Ready: 1}, addr("10.1.0.7"), later) // one of them goes on
+	tab.recordMessage(Message{Ready: 1}, addr("10.1.0.7"), later) // one host stays alive
 	if !tab.recordMessage(Message{Ready: 2}, addr("10.1.0.7"), later) {
-		t.Error("one that is known is not heard any more")
+		t.Error("a known host was rejected by the full table")
 	}
 	if !tab.recordMessage(Message{Ready: 1}, newcomer, t0().Add(evictionAge+evictionInterval)) {
-		t.Error("there is no room, though all but one are silent")
+		t.Error("a new host was rejected although all but one host are silent")
 	}
 	if got := names(tab, t0().Add(evictionAge+evictionInterval)); !slices.Equal(got, []string{"10.1.0.7", "10.58.4.2"}) {
-		t.Errorf("listed: %v", got)
+		t.Errorf("got hosts %v, want the live one and the new one", got)
 	}
 }
 
 func TestHostsPerAddressLimit(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	taken := 0
 	for port := uint16(1); port < 200; port++ {
 		if tab.recordMessage(Message{Ready: 1, Port: port}, addr("10.58.4.2"), t0()) {
@@ -156,18 +156,18 @@ func TestHostsPerAddressLimit(t *testing.T) {
 		}
 	}
 	if taken != maxHostsPerAddr || len(tab.hosts) != maxHostsPerAddr {
-		t.Errorf("%d ports of one address were taken, %d are known; want %d", taken, len(tab.hosts), maxHostsPerAddr)
+		t.Errorf("accepted %d ports of one address and stored %d, want %d", taken, len(tab.hosts), maxHostsPerAddr)
 	}
 	if !tab.recordMessage(Message{Ready: 1}, addr("10.58.4.3"), t0()) {
-		t.Error("another address has no room")
+		t.Error("a host at another address was rejected")
 	}
 	if !tab.recordMessage(Message{Ready: 1, Port: 999}, addr("10.58.4.2"), t0().Add(2*evictionAge)) {
-		t.Error("silence makes no room at one address")
+		t.Error("silent hosts at the address were not evicted")
 	}
 }
 
 func TestReloadedService(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	tab.recordMessage(Message{Ready: 1, Port: 8080}, addr("10.58.4.3"), t0())
 	before := tab.appendNodes(nil, t0(), nil)
@@ -179,11 +179,11 @@ func TestReloadedService(t *testing.T) {
 		}
 	}
 	if s := before[0].Services[0]; s.Farm != "web" {
-		t.Errorf("a node that was given out has changed: %+v", s)
+		t.Errorf("a node that was returned earlier was modified: %+v", s)
 	}
 	tab.setService(Service{Farm: "shop", Port: 81})
 	if got := names(tab, t0()); !slices.Equal(got, []string{"10.58.4.3:8080"}) {
-		t.Errorf("after the port was changed: %v, want those that say their own", got)
+		t.Errorf("after the port changed: got %v, want only the host that sends its own port", got)
 	}
 }
 
@@ -203,18 +203,18 @@ func TestGossipNodeTakesPrecedence(t *testing.T) {
 		other  *node.Node
 		listed bool
 	}{
-		{"a node at the same address", plain, beats("10.58.4.2:80", node.Up, 0, "web"), false},
-		{"that drains", plain, beats("10.58.4.2:80", node.Draining, 0, "web"), false},
-		{"that is silent, since a heartbeat does not raise the dead", plain, beats("10.58.4.2:80", node.Up, 30*time.Minute, "web"), false},
-		{"that has just left", plain, beats("10.58.4.2:80", node.Leaving, time.Second, "web"), false},
-		{"that left long ago, and Apache has its place", plain, beats("10.58.4.2:80", node.Leaving, 4*time.Second, "web"), true},
-		{"an agent whose origin it is", plain, beats("10.58.4.2:8081", node.Up, 0, "web"), false},
-		{"an agent of the same host, for another farm", plain, beats("10.58.4.2:8081", node.Up, 0, "shop"), true},
-		{"an agent of the same host, and it says its own port", ported, beats("10.58.4.2:80", node.Up, 0, "web"), true},
-		{"a node at that port", ported, beats("10.58.4.2:8080", node.Up, 0, "shop"), false},
-		{"a node of another host", plain, beats("10.58.4.3:80", node.Up, 0, "web"), true},
+		{"node at the same address", plain, beats("10.58.4.2:80", node.Up, 0, "web"), false},
+		{"draining node", plain, beats("10.58.4.2:80", node.Draining, 0, "web"), false},
+		{"silent node, which a heartbeat must not revive", plain, beats("10.58.4.2:80", node.Up, 30*time.Minute, "web"), false},
+		{"node that has just left", plain, beats("10.58.4.2:80", node.Leaving, time.Second, "web"), false},
+		{"node that left earlier and was replaced by Apache", plain, beats("10.58.4.2:80", node.Leaving, 4*time.Second, "web"), true},
+		{"agent in front of this Apache", plain, beats("10.58.4.2:8081", node.Up, 0, "web"), false},
+		{"agent on the same host for another farm", plain, beats("10.58.4.2:8081", node.Up, 0, "shop"), true},
+		{"agent on the same host, heartbeat with a port", ported, beats("10.58.4.2:80", node.Up, 0, "web"), true},
+		{"node at the heartbeat's port", ported, beats("10.58.4.2:8080", node.Up, 0, "shop"), false},
+		{"node on another host", plain, beats("10.58.4.3:80", node.Up, 0, "web"), true},
 	} {
-		tab := web()
+		tab := webTable()
 		tab.recordMessage(row.m, addr("10.58.4.2"), t0())
 		if got := names(tab, t0(), row.other); (len(got) == 1) != row.listed {
 			t.Errorf("%s: listed %v, want %v", row.what, got, row.listed)
@@ -223,16 +223,16 @@ func TestGossipNodeTakesPrecedence(t *testing.T) {
 }
 
 func TestNodeWithSameIDHidesHost(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	thief := &node.Node{ID: hostID(netip.MustParseAddrPort("10.58.4.2:80")), Addr: netip.MustParseAddrPort("10.9.9.9:80")}
 	if got := names(tab, t0(), thief); got != nil {
-		t.Errorf("two nodes of one id: %v", got)
+		t.Errorf("got hosts %v, want none because a node has the same ID", got)
 	}
 }
 
 func TestConfiguredPhysicalTakesPrecedence(t *testing.T) {
-	tab := web()
+	tab := webTable()
 	tab.recordMessage(Message{Ready: 1}, addr("10.58.4.2"), t0())
 	for _, row := range []struct {
 		farm, url string
@@ -249,7 +249,7 @@ func TestConfiguredPhysicalTakesPrecedence(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := tab.appendNodes(nil, t0(), []node.Physical{{Farm: row.farm, URL: u}}); len(got) != row.listed {
-			t.Errorf("beside %s of %s: %d hosts, want %d", row.url, row.farm, len(got), row.listed)
+			t.Errorf("with physical %s in farm %s: got %d hosts, want %d", row.url, row.farm, len(got), row.listed)
 		}
 	}
 }
@@ -259,14 +259,14 @@ func TestIDs(t *testing.T) {
 	for _, s := range []string{"10.58.4.2:80", "10.58.4.2:8", "10.58.4.20:80", "[2001:db8::1]:80", "10.58.4.2:8080"} {
 		id := hostID(netip.MustParseAddrPort(s))
 		if was, ok := seen[id]; ok || id.IsZero() {
-			t.Errorf("%s has the id of %q", s, was)
+			t.Errorf("%s has a zero ID or the same ID as %q", s, was)
 		}
 		seen[id] = s
 	}
 }
 
 func BenchmarkRecordMessage(b *testing.B) {
-	tab := web()
+	tab := webTable()
 	fill(tab, t0())
 	text := []byte("v=1&ready=75&busy=5")
 	b.ReportAllocs()

@@ -19,13 +19,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// fixture is a Monitor that runs in a bubble, on a network in memory.
+// fixture is a Monitor on an in-memory network, for use in a synctest bubble.
 type fixture struct {
 	*Monitor
 	network *gossiptest.Network
 	log     *logBuffer
-	self    atomic.Pointer[Message] // what it announces
-	changed atomic.Int64            // how often somebody was heard
+	self    atomic.Pointer[Message] // the message that it announces
+	changed atomic.Int64            // number of Changed calls
 	stop    context.CancelFunc
 	done    chan error
 }
@@ -47,7 +47,7 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// start runs one at 10.58.4.1 that hears and announces at the same group.
+// start runs a Monitor at 10.58.4.1 that receives and announces on the same group.
 func start(t *testing.T) *fixture {
 	f := &fixture{network: gossiptest.NewNetwork(1), log: &logBuffer{}, done: make(chan error, 1)}
 	f.self.Store(&Message{Ready: 3, Busy: 1})
@@ -73,7 +73,7 @@ func (f *fixture) transport() gossip.Transport {
 	return f.network.Transport(netip.MustParseAddrPort("10.58.4.1:27999"))
 }
 
-// end stops it, and checks that nothing is left.
+// end stops the Monitor and checks that Run returns nil.
 func (f *fixture) end(t *testing.T) {
 	t.Helper()
 	f.stop()
@@ -87,7 +87,7 @@ func (f *fixture) inject(from, text string) {
 	synctest.Wait()
 }
 
-// known returns the names of the hosts beside this one, as an agent has them.
+// known returns the names of the other hosts, as an agent would list them.
 func (f *fixture) known() string {
 	self := &node.Node{ID: node.NewID(), Addr: netip.MustParseAddrPort("10.58.4.1:80")}
 	var out []string
@@ -103,17 +103,17 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 		f := start(t)
 		other := f.network.Transport(netip.MustParseAddrPort("10.58.4.9:27999"))
 		defer other.Close()
-		synctest.Wait() // its own first announcement has come back
+		synctest.Wait() // wait until its own first announcement has looped back
 		before := f.changed.Load()
 		f.inject("10.58.4.2", "v=1&ready=75&busy=0")
 		if got := f.known(); got != "10.58.4.2" || f.changed.Load() != before+1 {
-			t.Errorf("it knows %q, and has said so %d times", got, f.changed.Load()-before)
+			t.Errorf("got hosts %q and %d Changed calls, want 10.58.4.2 and 1", got, f.changed.Load()-before)
 		}
 		if !f.Addrs()[addr("10.58.4.2")] || f.Addrs()[addr("10.58.4.3")] {
 			t.Errorf("addresses: %v", f.Addrs())
 		}
 
-		time.Sleep(9500 * time.Millisecond) // between two announcements: at the tick itself it may take either word
+		time.Sleep(9500 * time.Millisecond) // between two ticks, so that it is certain which message each tick sends
 		f.self.Store(&Message{})
 		f.end(t)
 		sent := map[string]int{}
@@ -127,18 +127,19 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 				sent[string(buf[:n])]++
 			}
 		}
-		// One a second, and the last word; the one at once came before the other was there or after.
+		// One announcement per second, plus a final one. The first may have been sent before the
+		// other transport existed.
 		if n := sent["v=1&ready=3&busy=1"]; n != 9 && n != 10 {
-			t.Errorf("announced %d times in 9.5 s", n)
+			t.Errorf("announced %d times in 9.5 s, want 9 or 10", n)
 		}
 		if sent["v=1&ready=0&busy=0"] != 1 || len(sent) != 2 {
-			t.Errorf("announced %v, want one last word", sent)
+			t.Errorf("announced %v, want one final message with ready=0", sent)
 		}
 	})
 }
 
-// receiveNow returns what has come already.
-// Apache gives the last of its members requests with ready=0, and none to one that it has not heard for 10 s.
+// Apache still sends requests to its last member at ready=0, but none to a member that has been
+// silent for 10 s.
 func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
@@ -155,7 +156,7 @@ func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 				heard <- string(buf[:n])
 			}
 		}()
-		said := func() (all []string) {
+		announced := func() (all []string) {
 			synctest.Wait()
 			for range len(heard) {
 				all = append(all, <-heard)
@@ -163,34 +164,35 @@ func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 			return all
 		}
 		time.Sleep(500 * time.Millisecond) // between two announcements
-		said()
+		announced()
 		for _, row := range []struct {
 			what string
 			self Message
 			want []string
 		}{
-			{"it takes requests", Message{Ready: 4}, []string{"v=1&ready=4&busy=0", "v=1&ready=4&busy=0", "v=1&ready=4&busy=0"}},
-			{"it drains", Message{}, []string{"v=1&ready=0&busy=0", "v=1&ready=0&busy=0"}},
-			{"it still does", Message{Port: 81}, nil},
-			{"it is back", Message{Ready: 1, Busy: 2}, []string{"v=1&ready=1&busy=2", "v=1&ready=1&busy=2", "v=1&ready=1&busy=2"}},
-			{"its origin is down", Message{}, []string{"v=1&ready=0&busy=0", "v=1&ready=0&busy=0"}},
+			{"serving", Message{Ready: 4}, []string{"v=1&ready=4&busy=0", "v=1&ready=4&busy=0", "v=1&ready=4&busy=0"}},
+			{"draining", Message{}, []string{"v=1&ready=0&busy=0", "v=1&ready=0&busy=0"}},
+			{"still draining", Message{Port: 81}, nil},
+			{"serving again", Message{Ready: 1, Busy: 2}, []string{"v=1&ready=1&busy=2", "v=1&ready=1&busy=2", "v=1&ready=1&busy=2"}},
+			{"origin down", Message{}, []string{"v=1&ready=0&busy=0", "v=1&ready=0&busy=0"}},
 		} {
 			f.self.Store(&row.self)
 			time.Sleep(3 * time.Second)
-			if got := said(); !slices.Equal(got, row.want) {
+			if got := announced(); !slices.Equal(got, row.want) {
 				t.Errorf("%s: %q, want %q", row.what, got, row.want)
 			}
 		}
 		f.end(t)
-		if got := said(); got != nil {
-			t.Errorf("at the end it says %q once more", got)
+		if got := announced(); got != nil {
+			t.Errorf("announced %q at shutdown, want nothing", got)
 		}
 		_ = other.Close()
-		for range heard { // until the reader has ended
+		for range heard { // wait for the reader to exit
 		}
 	})
 }
 
+// receiveNow returns a datagram that has already arrived, or else closes the transport.
 func receiveNow(t gossip.Transport, b []byte) (n int, from netip.AddrPort, err error) {
 	done := make(chan struct{})
 	go func() {
@@ -216,20 +218,20 @@ func TestDroppedDatagrams(t *testing.T) {
 			f.inject("10.58.4.2", "v=1&ready=75&busy=0&x="+strings.Repeat("x", 3000))
 		}
 		if got := f.known(); got != "" {
-			t.Errorf("it knows %q", got)
+			t.Errorf("got hosts %q, want none", got)
 		}
 		if got := f.Dropped(); got != [Reasons]uint64{DropCIDR: 3, DropMalformed: 6} {
-			t.Errorf("dropped %v", got)
+			t.Errorf("got drops %v, want 3 cidr and 6 malformed", got)
 		}
-		for _, said := range []string{"outside gossip.accept", "not Apache heartbeats"} {
-			if n := strings.Count(f.log.String(), said); n != 1 {
-				t.Errorf("said %d times: %s", n, said)
+		for _, line := range []string{"outside gossip.accept", "not Apache heartbeats"} {
+			if n := strings.Count(f.log.String(), line); n != 1 {
+				t.Errorf("logged %d times, want once: %s", n, line)
 			}
 		}
 		time.Sleep(dropLogInterval)
 		f.inject("192.0.2.1", "v=1&ready=75&busy=0")
 		if n := strings.Count(f.log.String(), "outside gossip.accept"); n != 2 {
-			t.Errorf("a minute later said %d times", n)
+			t.Errorf("after the log interval: logged %d times, want 2", n)
 		}
 		f.end(t)
 	})
@@ -242,10 +244,10 @@ func TestHostsOverLimitAreDropped(t *testing.T) {
 			f.inject("10.58.4.2", string(Message{Ready: 1, Port: uint16(port)}.Append(nil)))
 		}
 		if got := f.Dropped()[DropFull]; got != 3 {
-			t.Errorf("%d dropped", got)
+			t.Errorf("got %d drops, want 3", got)
 		}
 		if n := strings.Count(f.log.String(), "too many hosts"); n != 1 {
-			t.Errorf("said %d times", n)
+			t.Errorf("logged %d times, want once", n)
 		}
 		f.end(t)
 	})
@@ -261,17 +263,17 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 		f.Set(Service{Farm: "web", Port: 80}, Links{Listen: second, Send: f.transport()})
 		synctest.Wait()
 		if err := first.Send(nil); err == nil {
-			t.Error("the link that is not used any more is open")
+			t.Error("the replaced link is still open")
 		}
 		f.inject("10.58.4.3", "v=1&ready=1&busy=0")
 		if got := f.known(); got != "10.58.4.2 10.58.4.3" {
-			t.Errorf("it knows %q, want the one from before and the new one", got)
+			t.Errorf("got hosts %q, want the old one and the new one", got)
 		}
 
 		f.Set(Service{Farm: "web", Port: 80}, Links{Send: f.Links().Send})
-		f.inject("10.58.4.4", "v=1&ready=1&busy=0") // comes by the link that only sends
+		f.inject("10.58.4.4", "v=1&ready=1&busy=0") // arrives on the send-only link
 		if got := f.known(); got != "" {
-			t.Errorf("nobody is listened to, and it knows %q", got)
+			t.Errorf("got hosts %q without a Listen link, want none", got)
 		}
 		f.Set(Service{}, Links{})
 		f.end(t)
@@ -279,12 +281,12 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 		late := f.transport()
 		f.Set(Service{}, Links{Listen: late})
 		if err := late.Send(nil); err == nil {
-			t.Error("a link that came too late is open")
+			t.Error("a link set after Run returned is still open")
 		}
 	})
 }
 
-// deaf is a transport whose network is down.
+// deaf is a transport whose network can be taken down.
 type deaf struct {
 	gossip.Transport
 	mu   sync.Mutex
@@ -330,11 +332,11 @@ func TestTemporaryNetworkOutage(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		f.inject("10.58.4.2", "v=1&ready=1&busy=0")
 		if got := f.known(); got != "10.58.4.2" {
-			t.Errorf("after the outage it knows %q", got)
+			t.Errorf("after the outage: got hosts %q, want 10.58.4.2", got)
 		}
-		for _, said := range []string{"cannot send Apache heartbeats", "sending Apache heartbeats again"} {
-			if n := strings.Count(f.log.String(), said); n != 1 {
-				t.Errorf("said %d times: %s", n, said)
+		for _, line := range []string{"cannot send Apache heartbeats", "sending Apache heartbeats again"} {
+			if n := strings.Count(f.log.String(), line); n != 1 {
+				t.Errorf("logged %d times, want once: %s", n, line)
 			}
 		}
 		d.set(true)
@@ -347,11 +349,11 @@ func TestRunsOnce(t *testing.T) {
 		f := start(t)
 		synctest.Wait()
 		if err := f.Run(t.Context()); err == nil {
-			t.Error("it runs twice")
+			t.Error("a second Run succeeded, want an error")
 		}
 		f.end(t)
 	})
 	if _, err := New(Config{}); err == nil {
-		t.Error("without whom to believe there is no error")
+		t.Error("New succeeded with an empty Config, want an error")
 	}
 }

@@ -20,13 +20,13 @@ import (
 	"backhand/gossip/wire"
 )
 
-// patience is for what must come. It only passes if the test is about to fail.
-const patience = 30 * time.Second
+// waitTimeout bounds the wait for an expected event. It expires only in a failing test.
+const waitTimeout = 30 * time.Second
 
-// stubConn is a connection that nobody uses but for what a test adds.
+// stubConn is a net.Conn whose methods are unimplemented unless a test overrides them.
 type stubConn struct{ net.Conn }
 
-// logged is a log that a test can read.
+// logged is a log buffer that a test can read.
 type logged struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -48,7 +48,7 @@ func (l *logged) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// node is a transport that listens.
+// node is a transport that records what it receives.
 type node struct {
 	*Transport
 	log *logged
@@ -64,16 +64,18 @@ type network struct {
 	base [4]byte
 }
 
-// newNetwork is for a test that may run beside others: the library takes its time.
+// newNetwork returns a network and marks the test as parallel, because the memberlist library is
+// slow.
 func newNetwork(t *testing.T) *network {
 	t.Parallel()
 	return newLoneNetwork(t)
 }
 
-// newLoneNetwork is for a test that looks at all goroutines.
+// newLoneNetwork returns a network for a test that inspects all goroutines and so cannot be
+// parallel.
 func newLoneNetwork(t *testing.T) *network {
 	if testing.Short() {
-		t.Skip("real sockets, and the library's own pace, left out by -short")
+		t.Skip("slow test with real sockets, skipped by -short")
 	}
 	return &network{t, [4]byte{127, byte(1 + rand.IntN(250)), byte(rand.IntN(256)), 0}}
 }
@@ -95,7 +97,7 @@ func (n *network) config(host int, join ...gossip.Peer) Config {
 	}
 }
 
-// start opens a transport and listens by it until the test ends.
+// start opens a transport and receives from it until the test ends.
 func (n *network) start(host int, join []gossip.Peer, with ...func(*Config)) *node {
 	n.t.Helper()
 	cfg := n.config(host, join...)
@@ -136,7 +138,7 @@ func (n *node) listen() {
 	}
 }
 
-// hasHeard reports whether that text came from that node's socket for beats.
+// hasHeard reports whether text was received from the beat socket of from.
 func (n *node) hasHeard(text string, from *node) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -148,16 +150,16 @@ func (n *node) hasHeard(text string, from *node) bool {
 	return false
 }
 
-// kill ends a node as a power cut would: nobody is told.
+// kill stops a node without notifying the others, like a power failure.
 func (n *node) kill() {
-	n.hasSuccessor.Store(true) // Close does not say good-bye then
+	n.hasSuccessor.Store(true) // makes Close skip the leave message
 	_ = n.Close()
 	<-n.ended
 }
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	within(t, patience, what, holds)
+	within(t, waitTimeout, what, holds)
 }
 
 func within(t *testing.T, d time.Duration, what string, holds func() bool) {
@@ -169,22 +171,22 @@ func within(t *testing.T, d time.Duration, what string, holds func() bool) {
 	for !holds() {
 		select {
 		case <-ctx.Done():
-			t.Fatalf("not within %v: %s", d, what)
+			t.Fatalf("timed out after %v waiting until %s", d, what)
 		case <-tick.C:
 		}
 	}
 }
 
-// meet waits until each of the nodes sends to all others and to nobody else.
-func meet(t *testing.T, nodes ...*node) {
+// waitForMesh waits until each node's fanout is the number of other nodes.
+func waitForMesh(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
-		eventually(t, fmt.Sprintf("%v has %d others", n, len(nodes)-1), func() bool { return n.Fanout() == len(nodes)-1 })
+		eventually(t, fmt.Sprintf("%v has %d peers", n, len(nodes)-1), func() bool { return n.Fanout() == len(nodes)-1 })
 	}
 }
 
-// talk has each node send, and all others hear it.
-func talk(t *testing.T, nodes ...*node) {
+// checkDelivery sends a message from each node and waits until all others have received it.
+func checkDelivery(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
 		text := fmt.Sprintf("%x", rand.Uint64())
@@ -193,13 +195,13 @@ func talk(t *testing.T, nodes ...*node) {
 		}
 		for _, other := range nodes {
 			if other != n {
-				eventually(t, fmt.Sprintf("%v hears %v", other, n), func() bool { return other.hasHeard(text, n) })
+				eventually(t, fmt.Sprintf("%v receives a message from %v", other, n), func() bool { return other.hasHeard(text, n) })
 			}
 		}
 	}
 }
 
-// key returns a key that is the same for all who ask for that number and salt.
+// key returns a key that depends only on id and salt.
 func key(id uint8, salt byte) wire.Key {
 	k := wire.Key{ID: id}
 	for i := range k.Secret {
@@ -221,7 +223,8 @@ func ring(t *testing.T, mode wire.Mode, keys ...wire.Key) *wire.Keyring {
 
 func withKeys(r *wire.Keyring) func(*Config) { return func(c *Config) { c.Keys = r } }
 
-// checkGoroutines waits until nothing of the library, or of ours, runs any more.
+// checkGoroutines waits until all goroutines of this package and the memberlist library have
+// exited.
 func checkGoroutines(t *testing.T) {
 	t.Helper()
 	buf := make([]byte, 1<<20)

@@ -10,16 +10,16 @@ import (
 func TestLibraryLogLines(t *testing.T) {
 	for _, c := range []struct {
 		name, line string
-		want       string // a part of what is logged; "" if it is nothing
+		want       string // substring of the log output
 	}{
 		{"trouble", "[ERR] memberlist: Push/Pull with x failed: EOF\n", `level=WARN msg="memberlist warning" text="Push/Pull with x failed: EOF"`},
 		{"a warning", "[WARN] memberlist: Refuting a suspect message\n", `level=WARN msg="memberlist warning" text="Refuting a suspect message"`},
-		{"what happens", "[INFO] memberlist: Marking x as failed\n", `level=DEBUG msg="memberlist message" text="Marking x as failed"`},
-		{"a start where we were before", "[WARN] memberlist: Refuting an alive message for 'x' (y)\n", "level=DEBUG"},
+		{"info", "[INFO] memberlist: Marking x as failed\n", `level=DEBUG msg="memberlist message" text="Marking x as failed"`},
+		{"restart at the same address", "[WARN] memberlist: Refuting an alive message for 'x' (y)\n", "level=DEBUG"},
 		{"details", "[DEBUG] memberlist: Stream connection from=x\n", "level=DEBUG"},
 		{"a line without a level", "Err: Could not set the deadline\n", `level=WARN msg="memberlist warning" text="Err: Could not`},
 		{"an empty line", "\n", "level=WARN"},
-		{"what steers a terminal", "[ERR] memberlist: \x1b[2Jx\u202ey\xff\nmsg=forged\n", "text=\"\ufffd[2Jx\ufffdy\ufffd msg=forged\""},
+		{"terminal control characters", "[ERR] memberlist: \x1b[2Jx\u202ey\xff\nmsg=forged\n", "text=\"\ufffd[2Jx\ufffdy\ufffd msg=forged\""},
 		{"newlines and tabs", "[ERR] memberlist: 1 error occurred:\n\t* failed to join x\n\n", `text="1 error occurred: * failed to join x"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -31,11 +31,11 @@ func TestLibraryLogLines(t *testing.T) {
 			}
 		})
 	}
-	t.Run("a line that is long", func(t *testing.T) {
+	t.Run("long line", func(t *testing.T) {
 		var l logged
 		newThrottledLogger(l.logger()).stdLogger().Print("[ERR] memberlist: " + strings.Repeat("x", 10000))
 		if n := len(l.String()); n > 2*maxLogLineBytes {
-			t.Errorf("%d bytes are logged", n)
+			t.Errorf("logged %d bytes, want a truncated line", n)
 		}
 	})
 }
@@ -48,19 +48,19 @@ func TestWarningsAreThrottled(t *testing.T) {
 			v.stdLogger().Printf("[ERR] memberlist: trouble %d", i)
 		}
 		if n := strings.Count(l.String(), "\n"); n != 1 {
-			t.Errorf("%d lines at once", n)
+			t.Errorf("got %d lines from a burst, want 1", n)
 		}
 		time.Sleep(warnInterval)
 		v.warn("another one")
 		if !strings.Contains(l.String(), `msg="another one" other_warnings=999`) {
-			t.Errorf("it does not tell of the others: %s", l.String())
+			t.Errorf("the count of suppressed warnings is missing: %s", l.String())
 		}
 		time.Sleep(warnInterval)
 		v.muted.Store(true)
 		v.warn("too late")
 		v.stdLogger().Print("[ERR] memberlist: too late")
 		if strings.Contains(l.String(), "too late") {
-			t.Error("it speaks after its end")
+			t.Error("a muted logger wrote a line")
 		}
 	})
 }

@@ -13,12 +13,12 @@ import (
 
 const testLabel = "backhand-0011223344556677"
 
-// labeled puts the label before a message.
+// labeled prefixes a message with the cluster label.
 func labeled(rest ...byte) []byte {
 	return append(append([]byte{labelMsg, byte(len(testLabel))}, testLabel...), rest...)
 }
 
-// compound puts several messages into one.
+// compound builds a compound message from parts.
 func compound(parts ...[]byte) []byte {
 	b := []byte{compoundMsg, byte(len(parts))}
 	for _, p := range parts {
@@ -40,47 +40,47 @@ func TestFilterPacket(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		packet              []byte
-		mayPlain, maySealed bool // where nothing need be encrypted; where all must be
+		mayPlain, maySealed bool // accepted if encryption is optional; if it is required
 	}{
-		{"a ping", labeled(pingMsg, 0x80), true, false},
-		{"an announcement", labeled(aliveMsg, 0x80), true, false},
-		{"one with a checksum", labeled(crc([]byte{aliveMsg, 0x80})...), true, false},
-		{"several in one", labeled(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2})...), true, false},
-		{"several with a checksum", labeled(crc(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2}))...), true, false},
-		{"what is encrypted", labeled(sealed(60)...), true, true},
-		{"what is too short to be encrypted", labeled(sealed(encryptionOverhead)...), true, false},
-		{"what is encrypted with padding, of old", labeled(make([]byte, 60)...), true, false},
+		{"ping", labeled(pingMsg, 0x80), true, false},
+		{"alive message", labeled(aliveMsg, 0x80), true, false},
+		{"with a checksum", labeled(crc([]byte{aliveMsg, 0x80})...), true, false},
+		{"compound", labeled(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2})...), true, false},
+		{"compound with a checksum", labeled(crc(compound([]byte{pingMsg, 1}, []byte{deadMsg, 2}))...), true, false},
+		{"encrypted", labeled(sealed(60)...), true, true},
+		{"too short to be encrypted", labeled(sealed(encryptionOverhead)...), true, false},
+		{"legacy padded encryption", labeled(make([]byte, 60)...), true, false},
 		{"nothing", nil, false, false},
 		{"only the label", labeled(), false, false},
-		{"half a label", labeled()[:9], false, false},
+		{"truncated label", labeled()[:9], false, false},
 		{"another cluster", other, false, false},
 		{"no label", []byte{pingMsg, 0x80}, false, false},
-		{"a compressed message", labeled(9, 0x80), false, false},
-		{"a compressed one among several", labeled(compound([]byte{pingMsg, 1}, []byte{9, 2})...), false, false},
-		{"a compressed one behind a checksum", labeled(crc([]byte{9, 2})...), false, false},
-		{"several in one of several", labeled(compound(compound([]byte{pingMsg}))...), false, false},
+		{"compressed", labeled(9, 0x80), false, false},
+		{"compressed inside a compound", labeled(compound([]byte{pingMsg, 1}, []byte{9, 2})...), false, false},
+		{"compressed after a checksum", labeled(crc([]byte{9, 2})...), false, false},
+		{"nested compound", labeled(compound(compound([]byte{pingMsg}))...), false, false},
 		{"two checksums", labeled(crc(crc([]byte{pingMsg}))...), false, false},
-		{"a checksum of nothing", labeled(crc(nil)...), false, false},
-		{"a message for programs", labeled(8, 'x'), false, false},
-		{"a state", labeled(pushPullMsg), false, false},
-		{"several, cut short", labeled(compound([]byte{pingMsg, 1, 2})[:5]...), false, false},
-		{"several, without lengths", labeled(compoundMsg, 200, 0, 0), false, false},
-		{"several, without a number", labeled(compoundMsg), false, false},
-		{"several, one of them empty", labeled(compound(nil)...), false, false},
-		{"what is too long", labeled(append(sealed(60), make([]byte, maxPacketBytes)...)...), false, false},
+		{"checksum without a message", labeled(crc(nil)...), false, false},
+		{"user message", labeled(8, 'x'), false, false},
+		{"push-pull message", labeled(pushPullMsg), false, false},
+		{"truncated compound", labeled(compound([]byte{pingMsg, 1, 2})[:5]...), false, false},
+		{"compound without lengths", labeled(compoundMsg, 200, 0, 0), false, false},
+		{"compound without a count", labeled(compoundMsg), false, false},
+		{"compound with an empty part", labeled(compound(nil)...), false, false},
+		{"too long", labeled(append(sealed(60), make([]byte, maxPacketBytes)...)...), false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if err := (messageFilter{label: testLabel}).checkPacket(c.packet); (err == nil) != c.mayPlain {
-				t.Errorf("without encryption: %v", err)
+				t.Errorf("encryption optional: got error %v, want accepted = %v", err, c.mayPlain)
 			}
 			if err := (messageFilter{label: testLabel, requireEncryption: true}).checkPacket(c.packet); (err == nil) != c.maySealed {
-				t.Errorf("where all must be encrypted: %v", err)
+				t.Errorf("encryption required: got error %v, want accepted = %v", err, c.maySealed)
 			}
 		})
 	}
 }
 
-// message is one of the library's.
+// message encodes a memberlist protocol message.
 func message(t testing.TB, kind byte, body any) []byte {
 	t.Helper()
 	b := bytes.NewBuffer([]byte{kind})
@@ -90,7 +90,7 @@ func message(t testing.TB, kind byte, body any) []byte {
 	return b.Bytes()
 }
 
-// state is the head of a stream that tells of members.
+// state returns the header of a push-pull stream.
 func state(t testing.TB, nodes, user int) []byte {
 	t.Helper()
 	return message(t, pushPullMsg, &struct {
@@ -109,42 +109,42 @@ func TestFilterStream(t *testing.T) {
 		head                []byte
 		mayPlain, maySealed bool
 	}{
-		{"a state", state(t, 3, 0), true, false},
-		{"a state of a large cluster", state(t, maxStreamNodes, 0), true, false},
-		{"a state of more members than there can be", state(t, maxStreamNodes+1, 0), false, false},
-		{"a state of less than none", state(t, -1, 0), false, false},
-		{"a state with more for programs", state(t, 3, 20<<20), false, false},
-		{"a ping", []byte{pingMsg, 0x80}, true, false},
-		{"its answer", []byte{ackMsg, 0x80}, true, false},
+		{"push-pull", state(t, 3, 0), true, false},
+		{"push-pull with the maximum node count", state(t, maxStreamNodes, 0), true, false},
+		{"push-pull with too many nodes", state(t, maxStreamNodes+1, 0), false, false},
+		{"push-pull with a negative node count", state(t, -1, 0), false, false},
+		{"push-pull with user state", state(t, 3, 20<<20), false, false},
+		{"ping", []byte{pingMsg, 0x80}, true, false},
+		{"ack", []byte{ackMsg, 0x80}, true, false},
 		{"an error", []byte{errorMsg, 0x80}, true, false},
-		{"what is encrypted", encrypted(3000), true, true},
-		{"what is encrypted and as large as may be", encrypted(maxStreamBytes), true, true},
-		{"what is encrypted and larger", encrypted(maxStreamBytes + 1), false, false},
-		{"nothing, encrypted", encrypted(encryptionOverhead), false, false},
-		{"what is encrypted with padding, of old", []byte{encryptMsg, 0, 0, 1, 0, 0, 1, 2}, false, false},
+		{"encrypted", encrypted(3000), true, true},
+		{"encrypted at the maximum size", encrypted(maxStreamBytes), true, true},
+		{"encrypted and too large", encrypted(maxStreamBytes + 1), false, false},
+		{"encrypted and empty", encrypted(encryptionOverhead), false, false},
+		{"legacy padded encryption", []byte{encryptMsg, 0, 0, 1, 0, 0, 1, 2}, false, false},
 		{"compressed", []byte{9, 0x80}, false, false},
-		{"a message for programs", []byte{8, 0x80}, false, false},
+		{"user message", []byte{8, 0x80}, false, false},
 		{"nothing", nil, false, false},
-		{"half a length", []byte{encryptMsg, 0, 0}, false, false},
-		{"no head at all", append([]byte{pushPullMsg}, make([]byte, 500)...), false, false},
-		{"a head that never ends", append([]byte{pushPullMsg, 0xdf, 255, 255, 255, 255}, bytes.Repeat([]byte{0xa1, 'x', 1}, 500)...), false, false},
+		{"truncated length", []byte{encryptMsg, 0, 0}, false, false},
+		{"invalid header", append([]byte{pushPullMsg}, make([]byte, 500)...), false, false},
+		{"endless header", append([]byte{pushPullMsg, 0xdf, 255, 255, 255, 255}, bytes.Repeat([]byte{0xa1, 'x', 1}, 500)...), false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, fromThem := range []bool{true, false} { // who began it: they put the label before it
+			for _, fromThem := range []bool{true, false} { // the side that opens a stream sends the label
 				stream := c.head
 				if fromThem {
 					stream = labeled(c.head...)
 				}
 				head, err := messageFilter{label: testLabel}.readStreamHeader(bytes.NewReader(stream), fromThem)
 				if (err == nil) != c.mayPlain {
-					t.Errorf("without encryption: %v", err)
+					t.Errorf("encryption optional: got error %v, want accepted = %v", err, c.mayPlain)
 				}
 				if err == nil && !bytes.HasPrefix(stream, head) {
-					t.Errorf("it was read as %x, of %x", head, stream)
+					t.Errorf("got header %x, want a prefix of %x", head, stream)
 				}
 				_, err = messageFilter{label: testLabel, requireEncryption: true}.readStreamHeader(bytes.NewReader(stream), fromThem)
 				if (err == nil) != c.maySealed {
-					t.Errorf("where all must be encrypted: %v", err)
+					t.Errorf("encryption required: got error %v, want accepted = %v", err, c.maySealed)
 				}
 			}
 		})
@@ -158,7 +158,7 @@ func TestFilterStream(t *testing.T) {
 	})
 }
 
-// endless is a connection that brings zeros for ever, behind a head.
+// endless is a connection that returns head followed by infinite zeros.
 type endless struct {
 	stubConn
 	head io.Reader
@@ -191,13 +191,13 @@ func FuzzPacket(f *testing.F) {
 		before := bytes.Clone(b)
 		plain, all := (messageFilter{label: testLabel}).checkPacket(b), (messageFilter{label: testLabel, requireEncryption: true}).checkPacket(b)
 		if !bytes.Equal(b, before) {
-			t.Error("it was changed")
+			t.Error("checkPacket modified the packet")
 		}
 		if (plain == nil || all == nil) && !strings.HasPrefix(string(b), string(labeled())) {
-			t.Error("it passes without the label")
+			t.Error("accepted a packet without the label")
 		}
 		if all == nil && b[len(labeled())] != encryptedVersion {
-			t.Error("it passes without being encrypted")
+			t.Error("accepted an unencrypted packet although encryption is required")
 		}
 	})
 }
@@ -212,12 +212,12 @@ func FuzzStream(f *testing.F) {
 		if err != nil {
 			return
 		}
-		rest, _ := io.ReadAll(r) // of a bytes.Reader
+		rest, _ := io.ReadAll(r) // a bytes.Reader cannot fail
 		if !bytes.Equal(append(head, rest...), b) {
-			t.Error("what was looked at is not what came")
+			t.Error("the header plus the unread rest differs from the input")
 		}
 		if len(head) > maxStreamHeaderBytes {
-			t.Errorf("%d bytes were looked at", len(head))
+			t.Errorf("read %d header bytes, want at most maxStreamHeaderBytes", len(head))
 		}
 	})
 }

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Beats and notes are one to this transport: what one agent tells the others hear once, also those that it does not know by
-// its file.
+// The transport carries notes like beats. Every agent receives each note once, including agents
+// that are not in the sender's configuration.
 func TestNotes(t *testing.T) {
 	net := newNetwork(t)
 	keys := ring(t, wire.Enforce, key(1, 7))
@@ -65,7 +65,7 @@ func TestNotes(t *testing.T) {
 		all = append(all, a)
 	}
 	for _, a := range all {
-		eventually(t, "they know one another", func() bool { return len(a.Nodes(time.Now())) == 2 })
+		eventually(t, "all agents know each other", func() bool { return len(a.Nodes(time.Now())) == 2 })
 	}
 	for i, a := range all {
 		if err := a.Tell(fmt.Appendf(nil, "it is %d", i+1)); err != nil {
@@ -79,9 +79,9 @@ func TestNotes(t *testing.T) {
 				want = append(want, fmt.Sprintf("it is %d by %d", j+1, j+1))
 			}
 		}
-		eventually(t, fmt.Sprintf("%d hears %q", i+1, want), func() bool { return slices.Equal(notes(a), want) })
+		eventually(t, fmt.Sprintf("agent %d receives %q", i+1, want), func() bool { return slices.Equal(notes(a), want) })
 		if c := a.Counters(); c.Dropped != [gossip.Reasons]uint64{} || c.SendErrors != 0 {
-			t.Errorf("agent %d counted %+v", i+1, c)
+			t.Errorf("agent %d: got counters %+v, want no drops or errors", i+1, c)
 		}
 	}
 }

@@ -12,23 +12,23 @@ import (
 	hashicorp "github.com/hashicorp/memberlist"
 )
 
-// anybody accepts every address but those of one network.
-func anybody(a netip.Addr) bool { return !netip.MustParsePrefix("192.0.2.0/24").Contains(a) }
+// acceptMost accepts every address outside 192.0.2.0/24.
+func acceptMost(a netip.Addr) bool { return !netip.MustParsePrefix("192.0.2.0/24").Contains(a) }
 
 func testRoster() (*roster, *time.Time) {
 	now := time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
-	r := newRoster("10.0.0.1:4446", 4447, anybody)
+	r := newRoster("10.0.0.1:4446", 4447, acceptMost)
 	r.now = func() time.Time { return now }
 	return r, &now
 }
 
-// nodeAt is what the library tells of a member at the address.
+// nodeAt returns the library's node for a member at the address.
 func nodeAt(at string) *hashicorp.Node {
 	a := netip.MustParseAddrPort(at)
 	return &hashicorp.Node{Name: at, Addr: net.IP(a.Addr().AsSlice()), Port: a.Port(), Meta: appendMeta(nil, a.Port()+1)}
 }
 
-// alive does what the library does for a member that is said to be alive.
+// alive makes the calls that the library makes for an alive message.
 func (r *roster) alive(n *hashicorp.Node) error {
 	if err := r.NotifyAlive(n); err != nil {
 		return err
@@ -59,26 +59,26 @@ func TestRosterTargetsLiveMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check("all alive, and we are one of them", "10.0.0.2:4447 10.0.0.3:4447")
+	check("all alive, including this node", "10.0.0.2:4447 10.0.0.3:4447")
 	r.NotifyLeave(nodeAt("10.0.0.3:4446"))
 	check("one dead", "10.0.0.2:4447")
 	r.NotifyLeave(nodeAt("10.0.0.3:4446"))
 	r.NotifyLeave(nodeAt("10.0.0.77:4446"))
-	check("dead twice, and one that nobody knows", "10.0.0.2:4447")
+	check("repeated and unknown leave events", "10.0.0.2:4447")
 	n := nodeAt("10.0.0.2:4446")
 	n.Meta = appendMeta(nil, 9000)
 	r.NotifyUpdate(n)
-	check("one that moved its port", "10.0.0.2:9000")
+	check("changed beat port", "10.0.0.2:9000")
 	if err := r.alive(nodeAt("10.0.0.3:4446")); err != nil {
 		t.Fatal(err)
 	}
-	check("one that is back", "10.0.0.2:9000 10.0.0.3:4447")
+	check("member is back", "10.0.0.2:9000 10.0.0.3:4447")
 	if err := r.alive(nodeAt("192.0.2.9:4446")); err == nil {
-		t.Error("a member outside of gossip.accept was taken in")
+		t.Error("a member outside gossip.accept was admitted")
 	}
 	r.acceptsAddr = func(a netip.Addr) bool { return a != netip.MustParseAddr("10.0.0.3") }
 	r.invalidateTargets()
-	check("one that is not accepted any more", "10.0.0.2:9000")
+	check("member is no longer accepted", "10.0.0.2:9000")
 }
 
 func TestRosterIsBounded(t *testing.T) {
@@ -90,14 +90,14 @@ func TestRosterIsBounded(t *testing.T) {
 			}
 		}
 		if err := r.alive(nodeAt("10.2.0.0:4446")); err == nil {
-			t.Error("there is room for one more")
+			t.Error("admitted a member over the limit")
 		}
 		if err := r.alive(nodeAt("10.1.0.5:4446")); err != nil {
-			t.Errorf("a member that is known: %v", err)
+			t.Errorf("known member: %v", err)
 		}
 		r.NotifyLeave(nodeAt("10.1.0.0:4446"))
 		if err := r.alive(nodeAt("10.2.0.0:4446")); err != nil {
-			t.Errorf("in place of one that is dead: %v", err)
+			t.Errorf("replacing a dead member: %v", err)
 		}
 		_ = now
 	})
@@ -109,13 +109,13 @@ func TestRosterIsBounded(t *testing.T) {
 			}
 		}
 		if err := r.alive(nodeAt("10.1.0.1:999")); err == nil {
-			t.Error("there is room for one more")
+			t.Error("admitted a member over the limit")
 		}
 		if err := r.alive(nodeAt("10.1.0.2:999")); err != nil {
 			t.Errorf("at another address: %v", err)
 		}
 	})
-	t.Run("the dead, until the library has forgotten them", func(t *testing.T) {
+	t.Run("dead members count until the library forgets them", func(t *testing.T) {
 		r, now := testRoster()
 		for i := range maxKnownMembers {
 			n := nodeAt(fmt.Sprintf("10.%d.%d.%d:4446", 1+i>>16, i>>8&255, i&255))
@@ -125,10 +125,10 @@ func TestRosterIsBounded(t *testing.T) {
 			r.NotifyLeave(n)
 		}
 		if err := r.alive(nodeAt("10.9.0.0:4446")); err == nil {
-			t.Error("there is room for one more")
+			t.Error("admitted a member over the limit")
 		}
 		if err := r.alive(nodeAt("10.1.0.0:4446")); err != nil {
-			t.Errorf("one that is back: %v", err)
+			t.Errorf("returning member: %v", err)
 		}
 		*now = now.Add(2 * time.Minute)
 		if err := r.alive(nodeAt("10.9.0.0:4446")); err != nil {
@@ -151,21 +151,21 @@ func TestRosterAfterARestart(t *testing.T) {
 		t.Errorf("beats go to %q, want %q", got, want)
 	}
 	if r.liveCount() != 0 {
-		t.Error("it takes them for live, and asks nobody")
+		t.Error("inherited members count as live, so the node would not rejoin")
 	}
 	if n, some := r.sampleDeparted(10); n != 3 || len(some) != 3 {
-		t.Errorf("%d are called, want all 3", n)
+		t.Errorf("got %d members to reconnect to, want 3", n)
 	}
 	if err := r.alive(nodeAt("10.0.0.2:4446")); err != nil {
 		t.Fatal(err)
 	}
 	r.dropInheritedTargets()
 	if got, want := r.sorted(), "10.0.0.2:4447"; got != want {
-		t.Errorf("once it has met somebody, beats go to %q, want %q", got, want)
+		t.Errorf("after the first contact, beats go to %q, want %q", got, want)
 	}
 	*now = now.Add(reconnectTimeout)
 	if n, _ := old.sampleDeparted(10); n != 0 {
-		t.Errorf("%d are still called a day later", n)
+		t.Errorf("got %d members to reconnect to after reconnectTimeout, want 0", n)
 	}
 }
 
@@ -185,14 +185,14 @@ func TestRosterSignalsFirstJoinAndLastLeave(t *testing.T) {
 		}
 	}
 	if !turned() {
-		t.Error("it does not tell that somebody is there")
+		t.Error("no signal after the first join")
 	}
 	r.NotifyLeave(nodeAt("10.0.0.2:4446"))
 	if turned() {
-		t.Error("it tells that we are alone, and we are not")
+		t.Error("got a signal although a member remains")
 	}
 	r.NotifyLeave(nodeAt("10.0.0.3:4446"))
 	if !turned() {
-		t.Error("it does not tell that we are alone")
+		t.Error("no signal after the last member left")
 	}
 }

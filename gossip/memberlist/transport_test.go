@@ -23,14 +23,14 @@ func TestOneSeedIsEnough(t *testing.T) {
 	a := net.start(1, nil)
 	b := net.start(2, net.seed(1))
 	c := net.start(3, net.seed(1))
-	meet(t, a, b, c)
-	talk(t, a, b, c)
+	waitForMesh(t, a, b, c)
+	checkDelivery(t, a, b, c)
 	for _, n := range []*node{a, b, c} {
 		if !strings.Contains(n.log.String(), "joined the cluster through memberlist") {
-			eventually(t, "it says that it has joined", func() bool { return strings.Contains(n.log.String(), "joined the cluster through memberlist") })
+			eventually(t, "the join is logged", func() bool { return strings.Contains(n.log.String(), "joined the cluster through memberlist") })
 		}
 		if strings.Contains(n.log.String(), "level=WARN") {
-			t.Errorf("%v warns where nothing is wrong", n)
+			t.Errorf("%v logged an unexpected warning", n)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestTransport(t *testing.T) {
 			name = "with keys"
 		}
 		t.Run(name, func(t *testing.T) {
-			var open []*Transport // those of the running test
+			var open []*Transport // transports opened by this test
 			gossiptest.TestTransport(t, net.addr(1), func(t *testing.T) gossip.Transport {
 				cfg := net.config(1)
 				cfg.Keys = keys
@@ -62,7 +62,7 @@ func TestTransport(t *testing.T) {
 					t.Fatal(err)
 				}
 				open = append(open, tr)
-				eventually(t, "they know each other", func() bool {
+				eventually(t, "all transports know each other", func() bool {
 					for _, o := range open {
 						if o.ctx.Err() == nil && o.Fanout() != len(cfg.Join) {
 							return false
@@ -88,17 +88,17 @@ func TestIPv6(t *testing.T) {
 		}
 	}
 	nodes := []*node{net.start(1, nil, six(0)), net.start(1, nil, six(1)), net.start(1, nil, six(2))}
-	meet(t, nodes...)
-	talk(t, nodes...)
+	waitForMesh(t, nodes...)
+	checkDelivery(t, nodes...)
 }
 
-// Whoever has no key can throw at a member what he likes.
+// A flood of packets from a sender without the key must not disturb the cluster.
 func TestFlood(t *testing.T) {
 	lab.Long(t)
 	net := newLoneNetwork(t)
 	ours := ring(t, wire.Enforce, key(1, 7))
 	nodes := []*node{net.start(1, nil, withKeys(ours)), net.start(2, net.seed(1), withKeys(ours)), net.start(3, net.seed(1), withKeys(ours))}
-	meet(t, nodes...)
+	waitForMesh(t, nodes...)
 	c, err := listenUDP(netip.AddrPortFrom(net.addr(66), 0), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -124,28 +124,28 @@ func TestFlood(t *testing.T) {
 	}
 	for _, n := range nodes {
 		if n.Fanout() != 2 {
-			t.Errorf("%v has %d others", n, n.Fanout())
+			t.Errorf("%v has %d peers, want 2", n, n.Fanout())
 		}
 		if text := n.log.String(); strings.Contains(text, "as failed") || strings.Count(text, "level=WARN") > 3 {
-			t.Errorf("%v took one for dead, or fills its log", n)
+			t.Errorf("%v marked a member as failed or logged too many warnings", n)
 		}
 	}
-	talk(t, nodes...)
+	checkDelivery(t, nodes...)
 }
 
 func TestSeedStartsLater(t *testing.T) {
 	net := newNetwork(t)
 	b := net.start(2, net.seed(1))
-	eventually(t, "it says that no seed answers", func() bool { return strings.Contains(b.log.String(), "no memberlist seed responds") })
+	eventually(t, "the node logs that no seed responds", func() bool { return strings.Contains(b.log.String(), "no memberlist seed responds") })
 	if err := b.Send([]byte("to nobody")); err != nil {
-		t.Errorf("alone: %v", err)
+		t.Errorf("Send without peers: %v", err)
 	}
-	a := net.start(1, net.seed(1)) // the same file on all hosts: it is its own seed
-	meet(t, a, b)
-	talk(t, a, b)
+	a := net.start(1, net.seed(1)) // all hosts share one configuration, so this host is its own seed
+	waitForMesh(t, a, b)
+	checkDelivery(t, a, b)
 }
 
-// names is a name service.
+// names is a fake DNS resolver.
 type names map[string][]netip.Addr
 
 func (n names) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
@@ -164,13 +164,14 @@ func TestSeedsByName(t *testing.T) {
 		t.Run(seed.String(), func(t *testing.T) {
 			net := newNetwork(t)
 			with := func(c *Config) {
-				// As of a service without an address of its own: all members, we among them, and one that is gone.
+				// Like a headless service, the name resolves to all members, including this one and
+				// one that is gone.
 				c.Resolver = names{"members.test": {net.addr(1), net.addr(2), net.addr(9)}}
 			}
 			a := net.start(1, []gossip.Peer{seed}, with)
 			b := net.start(2, []gossip.Peer{seed}, with)
-			meet(t, a, b)
-			talk(t, a, b)
+			waitForMesh(t, a, b)
+			checkDelivery(t, a, b)
 		})
 	}
 }
@@ -178,51 +179,52 @@ func TestSeedsByName(t *testing.T) {
 func TestMemberLeaves(t *testing.T) {
 	net := newNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))
-	meet(t, a, b, c)
+	waitForMesh(t, a, b, c)
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	// A failure takes 4 s to be believed, at the least.
-	within(t, 3*time.Second, "the others send it nothing any more", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
-	talk(t, a, b)
+	// Failure detection takes at least 4 s, so only the leave message can meet this deadline.
+	within(t, 3*time.Second, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
+	checkDelivery(t, a, b)
 
 	back := net.start(3, net.seed(1))
-	meet(t, a, b, back)
-	talk(t, a, b, back)
+	waitForMesh(t, a, b, back)
+	checkDelivery(t, a, b, back)
 }
 
 func TestMemberIsKilled(t *testing.T) {
 	lab.Long(t)
 	net := newNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))
-	meet(t, a, b, c)
+	waitForMesh(t, a, b, c)
 	c.kill()
 	if a.Fanout() != 2 {
-		t.Fatal("it was taken for dead at once: this tests nothing")
+		t.Fatal("the node was removed at once, so failure detection is not tested")
 	}
-	eventually(t, "the others send it nothing any more", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
-	talk(t, a, b)
+	eventually(t, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
+	checkDelivery(t, a, b)
 
-	// The seed goes, too, and comes back without knowing anybody: the one that is left calls.
+	// The seed dies too and restarts without seeds of its own. The remaining node must reconnect to
+	// it.
 	a.kill()
-	eventually(t, "it is alone", func() bool { return b.Fanout() == 0 })
+	eventually(t, "the remaining node has no peers", func() bool { return b.Fanout() == 0 })
 	back := net.start(1, nil)
-	meet(t, b, back)
-	talk(t, b, back)
+	waitForMesh(t, b, back)
+	checkDelivery(t, b, back)
 }
 
 func TestUntrustedNodesCannotJoin(t *testing.T) {
 	ours := key(1, 7)
 	for _, c := range []struct {
-		name     string
-		our      *wire.Keyring
-		stranger func(*Config)
-		said     string // in the log of the member that was called
+		name      string
+		our       *wire.Keyring
+		untrusted func(*Config)
+		logText   string // expected in the seed's log
 	}{
-		{"another key of the same number", ring(t, wire.Enforce, ours), withKeys(ring(t, wire.Enforce, key(1, 99))), "no installed keys"},
-		{"another key, and both take what is not encrypted", ring(t, wire.Permissive, ours), withKeys(ring(t, wire.Permissive, key(1, 99))), "no installed keys"},
+		{"different key with the same ID", ring(t, wire.Enforce, ours), withKeys(ring(t, wire.Enforce, key(1, 99))), "no installed keys"},
+		{"different key in permissive mode", ring(t, wire.Permissive, ours), withKeys(ring(t, wire.Permissive, key(1, 99))), "no installed keys"},
 		{"no key", ring(t, wire.Enforce, ours), func(*Config) {}, "not encrypted"},
-		{"a key where there is none", nil, withKeys(ring(t, wire.Enforce, ours)), "encryption is not configured"},
+		{"key for a cluster without keys", nil, withKeys(ring(t, wire.Enforce, ours)), "encryption is not configured"},
 		{"another cluster", nil, func(c *Config) { c.Cluster = "other" }, ""},
 		{"another cluster with the same key", ring(t, wire.Enforce, ours), func(c *Config) {
 			c.Cluster = "other"
@@ -232,15 +234,15 @@ func TestUntrustedNodesCannotJoin(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			net := newNetwork(t)
 			a, b := net.start(1, nil, withKeys(c.our)), net.start(2, net.seed(1), withKeys(c.our))
-			meet(t, a, b)
-			stranger := net.start(3, net.seed(1), c.stranger)
-			eventually(t, "it has tried", func() bool {
-				return strings.Contains(stranger.log.String(), "no memberlist seed responds") && strings.Contains(a.log.String(), c.said)
+			waitForMesh(t, a, b)
+			untrusted := net.start(3, net.seed(1), c.untrusted)
+			eventually(t, "the join attempt has failed", func() bool {
+				return strings.Contains(untrusted.log.String(), "no memberlist seed responds") && strings.Contains(a.log.String(), c.logText)
 			})
-			stranger.wakeJoinLoop()
-			eventually(t, "it has tried again", func() bool { return len(stranger.joinWakeup) == 0 })
-			if a.Fanout() != 1 || b.Fanout() != 1 || stranger.Fanout() != 0 {
-				t.Errorf("they send to %d and %d others, the stranger to %d", a.Fanout(), b.Fanout(), stranger.Fanout())
+			untrusted.wakeJoinLoop()
+			eventually(t, "the join is retried", func() bool { return len(untrusted.joinWakeup) == 0 })
+			if a.Fanout() != 1 || b.Fanout() != 1 || untrusted.Fanout() != 0 {
+				t.Errorf("got fanouts %d and %d, and %d for the untrusted node; want 1, 1, 0", a.Fanout(), b.Fanout(), untrusted.Fanout())
 			}
 			if strings.Contains(a.log.String(), "Suspect") {
 				t.Error("a member is suspected")
@@ -260,76 +262,76 @@ func TestAddressOutsideAccept(t *testing.T) {
 		}
 	}
 	a, b := net.start(1, nil, only(1, 2)), net.start(2, net.seed(1), only(1, 2))
-	c := net.start(3, net.seed(1)) // which accepts everybody
-	meet(t, a, b)
-	eventually(t, "it has tried", func() bool { return strings.Contains(c.log.String(), "no memberlist seed responds") })
+	c := net.start(3, net.seed(1)) // accepts all addresses
+	waitForMesh(t, a, b)
+	eventually(t, "the join attempt has failed", func() bool { return strings.Contains(c.log.String(), "no memberlist seed responds") })
 	if a.Fanout() != 1 || c.Fanout() != 0 {
-		t.Errorf("we send to %d others, who is not accepted to %d", a.Fanout(), c.Fanout())
+		t.Errorf("got fanout %d, and %d for the rejected node; want 1 and 0", a.Fanout(), c.Fanout())
 	}
 	all := []netip.Prefix{netip.PrefixFrom(net.addr(0), 24)}
 	a.SetAccept(all)
 	b.SetAccept(all)
 	c.wakeJoinLoop()
-	meet(t, a, b, c)
-	talk(t, a, b, c)
+	waitForMesh(t, a, b, c)
+	checkDelivery(t, a, b, c)
 	b.SetAccept(nil)
 	if b.Fanout() != 0 {
-		t.Error("who is not accepted any more still gets beats")
+		t.Error("nodes that are no longer accepted still get beats")
 	}
 	if err := b.Send([]byte("x")); err != nil {
-		t.Errorf("to nobody: %v", err)
+		t.Errorf("Send without peers: %v", err)
 	}
 }
 
-// A cluster gets keys, then others, and loses them again, host by host. Nobody is out of it for a moment.
+// A cluster adds, rotates and removes keys one host at a time. No node drops out at any point.
 func TestLiveKeyRotation(t *testing.T) {
 	net := newNetwork(t)
 	nodes := []*node{net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1))}
-	meet(t, nodes...)
+	waitForMesh(t, nodes...)
 	one, two := key(1, 7), key(2, 70)
 	for _, step := range []struct {
 		name string
 		ring *wire.Keyring
 	}{
-		{"sealed is read", ring(t, wire.ReceiveOnly, one)},
-		{"sealed is sent", ring(t, wire.Permissive, one)},
-		{"sealed is asked for", ring(t, wire.Enforce, one)},
-		{"the second key is known", ring(t, wire.Enforce, one, receiveOnly(two))},
-		{"the second key is used", ring(t, wire.Enforce, one, two)},
-		{"the first key is gone", ring(t, wire.Enforce, two)},
-		{"unsealed is taken again", ring(t, wire.Permissive, two)},
-		{"unsealed is sent again", ring(t, wire.ReceiveOnly, two)},
-		{"there are no keys", nil},
-		{"back to one key", ring(t, wire.ReceiveOnly, one)},
-		{"it is used", ring(t, wire.Permissive, one)},
+		{"accept encrypted", ring(t, wire.ReceiveOnly, one)},
+		{"send encrypted", ring(t, wire.Permissive, one)},
+		{"require encrypted", ring(t, wire.Enforce, one)},
+		{"add the second key", ring(t, wire.Enforce, one, receiveOnly(two))},
+		{"use the second key", ring(t, wire.Enforce, one, two)},
+		{"remove the first key", ring(t, wire.Enforce, two)},
+		{"accept unencrypted again", ring(t, wire.Permissive, two)},
+		{"send unencrypted again", ring(t, wire.ReceiveOnly, two)},
+		{"remove all keys", nil},
+		{"add a key again", ring(t, wire.ReceiveOnly, one)},
+		{"use that key", ring(t, wire.Permissive, one)},
 	} {
 		for _, n := range nodes {
 			n.SetKeys(step.ring)
 			for _, o := range nodes {
 				if o.Fanout() != 2 {
-					t.Errorf("%s: %v sends to %d others", step.name, o, o.Fanout())
+					t.Errorf("%s: %v has fanout %d, want 2", step.name, o, o.Fanout())
 				}
 			}
-			eventually(t, "it has met the others again", func() bool { return n.instance.Load().roster.liveCount() == 2 })
+			eventually(t, "the node has rejoined", func() bool { return n.instance.Load().roster.liveCount() == 2 })
 		}
-		meet(t, nodes...)
-		talk(t, nodes...)
+		waitForMesh(t, nodes...)
+		checkDelivery(t, nodes...)
 	}
 
-	// With keys that are the last ones, somebody comes in; with those of before, nobody.
+	// A node with the current key can join. A node with the old key cannot.
 	for _, n := range nodes {
 		n.SetKeys(ring(t, wire.Enforce, one))
 	}
 	old := net.start(4, net.seed(1), withKeys(ring(t, wire.Enforce, two)))
-	eventually(t, "it has tried", func() bool { return strings.Contains(old.log.String(), "no memberlist seed responds") })
+	eventually(t, "the join attempt has failed", func() bool { return strings.Contains(old.log.String(), "no memberlist seed responds") })
 	fresh := net.start(5, net.seed(1), withKeys(ring(t, wire.Enforce, one)))
-	meet(t, append(nodes, fresh)...)
+	waitForMesh(t, append(nodes, fresh)...)
 	if old.Fanout() != 0 {
-		t.Error("who has an old key is in")
+		t.Error("a node with the old key joined")
 	}
 	for _, n := range nodes {
 		if text := n.log.String(); strings.Contains(text, "as failed") || strings.Contains(text, "lost all other memberlist nodes") {
-			t.Errorf("%v was alone, or took one for dead", n)
+			t.Errorf("%v lost all peers or marked one as failed", n)
 		}
 	}
 }
@@ -339,7 +341,7 @@ func TestNetworkPartition(t *testing.T) {
 	net := newNetwork(t)
 	often := func(n *node) { n.rejoinInterval.Store(int64(500 * time.Millisecond)) }
 	nodes := []*node{net.start(1, nil), net.start(2, net.seed(1)), net.start(3, net.seed(1)), net.start(4, net.seed(1))}
-	meet(t, nodes...)
+	waitForMesh(t, nodes...)
 	left := []netip.Prefix{netip.PrefixFrom(net.addr(1), 32), netip.PrefixFrom(net.addr(2), 32)}
 	right := []netip.Prefix{netip.PrefixFrom(net.addr(3), 32), netip.PrefixFrom(net.addr(4), 32)}
 	for i, n := range nodes {
@@ -347,23 +349,23 @@ func TestNetworkPartition(t *testing.T) {
 		n.SetAccept([][]netip.Prefix{left, right}[i/2])
 	}
 	for _, n := range nodes {
-		eventually(t, "each half knows only itself", func() bool { return n.instance.Load().roster.liveCount() == 1 })
+		eventually(t, "each side sees only its own nodes", func() bool { return n.instance.Load().roster.liveCount() == 1 })
 	}
-	talk(t, nodes[:2]...)
-	talk(t, nodes[2:]...)
+	checkDelivery(t, nodes[:2]...)
+	checkDelivery(t, nodes[2:]...)
 	for _, n := range nodes {
 		n.SetAccept(append(left, right...))
 		n.wakeJoinLoop()
 	}
-	meet(t, nodes...)
-	talk(t, nodes...)
+	waitForMesh(t, nodes...)
+	checkDelivery(t, nodes...)
 }
 
 func TestTransportReplacement(t *testing.T) {
 	net := newNetwork(t)
 	a, b := net.start(1, nil), net.start(2, net.seed(1))
-	meet(t, a, b)
-	t.Run("by one that was never started", func(t *testing.T) {
+	waitForMesh(t, a, b)
+	t.Run("replacement is never started", func(t *testing.T) {
 		cfg := net.config(2)
 		cfg.Before = b.Transport
 		unused, err := Open(cfg)
@@ -373,21 +375,21 @@ func TestTransportReplacement(t *testing.T) {
 		if err := unused.Close(); err != nil {
 			t.Error(err)
 		}
-		talk(t, a, b)
+		checkDelivery(t, a, b)
 	})
-	t.Run("with beats at another port", func(t *testing.T) {
+	t.Run("different beat port", func(t *testing.T) {
 		after := net.start(2, nil, func(c *Config) { c.BeatPort, c.Before = 4999, b.Transport })
-		eventually(t, "it has started", func() bool { return after.instance.Load() != nil })
+		eventually(t, "the replacement has started", func() bool { return after.instance.Load() != nil })
 		if err := b.Close(); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "the other sends there", func() bool {
+		eventually(t, "the peer sends to the new port", func() bool {
 			to := a.destinations()
 			return len(to) == 1 && to[0] == after.beatListenAddr()
 		})
-		talk(t, a, after)
+		checkDelivery(t, a, after)
 	})
-	t.Run("by one that is known by another address", func(t *testing.T) {
+	t.Run("different advertised address", func(t *testing.T) {
 		everywhere := func(host int, before *Transport) func(*Config) {
 			return func(c *Config) {
 				c.Bind = netip.AddrPortFrom(netip.IPv4Unspecified(), 20000+uint16(net.base[1])*2)
@@ -405,26 +407,26 @@ func TestTransportReplacement(t *testing.T) {
 			}
 		}
 		before := net.start(3, net.seed(1), everywhere(3, nil))
-		eventually(t, "the other sends to the first address", sends(3))
+		eventually(t, "the peer sends to the first address", sends(3))
 		after := net.start(4, nil, everywhere(4, before.Transport))
-		eventually(t, "the other sends to the second address", sends(4))
+		eventually(t, "the peer sends to the second address", sends(4))
 		if err := before.Close(); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "the other does not send to the first any more", func() bool { return !sends(3)() })
+		eventually(t, "the peer stops sending to the first address", func() bool { return !sends(3)() })
 		if err := a.Send([]byte("news")); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "it hears the other", func() bool { return after.hasHeard("news", a) })
+		eventually(t, "the replacement receives from the peer", func() bool { return after.hasHeard("news", a) })
 	})
 }
 
 func TestNoGoroutineLeak(t *testing.T) {
 	net := newLoneNetwork(t)
 	a, b, c := net.start(1, nil), net.start(2, net.seed(1)), net.start(3, append(net.seed(77), net.seed(1)...))
-	meet(t, a, b, c)
-	b.SetKeys(ring(t, wire.Permissive, key(1, 1))) // which starts the library anew
-	b.kill()                                       // so that somebody waits for an answer
+	waitForMesh(t, a, b, c)
+	b.SetKeys(ring(t, wire.Permissive, key(1, 1))) // restarts the library
+	b.kill()                                       // leaves the others waiting for a response
 	var wg sync.WaitGroup
 	for _, n := range []*node{a, c} {
 		for range 2 {
@@ -451,11 +453,11 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 		{"no cluster", Config{Bind: at("127.0.0.1:4446")}, "missing cluster name"},
 		{"no address", Config{Cluster: "c"}, "invalid bind address"},
 		{"no port", Config{Cluster: "c", Bind: at("127.0.0.1:0")}, "invalid bind address"},
-		{"a group", Config{Cluster: "c", Bind: at("239.1.1.1:4446")}, "invalid bind address"},
-		{"everywhere, and nobody knows where that is", Config{Cluster: "c", Bind: at("0.0.0.0:4446")}, "invalid advertise address 0.0.0.0:4446"},
-		{"everywhere, known as a group", Config{Cluster: "c", Bind: at("[::]:4446"), Advertise: at("[ff02::1]:4446")}, "invalid advertise address"},
+		{"multicast address", Config{Cluster: "c", Bind: at("239.1.1.1:4446")}, "invalid bind address"},
+		{"wildcard bind without an advertise address", Config{Cluster: "c", Bind: at("0.0.0.0:4446")}, "invalid advertise address 0.0.0.0:4446"},
+		{"multicast advertise address", Config{Cluster: "c", Bind: at("[::]:4446"), Advertise: at("[ff02::1]:4446")}, "invalid advertise address"},
 		{"beats at the same port", Config{Cluster: "c", Bind: at("127.0.0.1:4446"), BeatPort: 4446}, "invalid beat port 4446"},
-		{"the last port", Config{Cluster: "c", Bind: at("127.0.0.1:65535")}, "invalid beat port 0"},
+		{"no port left for beats", Config{Cluster: "c", Bind: at("127.0.0.1:65535")}, "invalid beat port 0"},
 		{"an address of another host", Config{Cluster: "c", Bind: at("192.0.2.1:4446")}, "listen on TCP 192.0.2.1:4446"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -468,7 +470,7 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 			}
 		})
 	}
-	t.Run("a port that is taken leaves nothing open", func(t *testing.T) {
+	t.Run("port in use leaks no socket", func(t *testing.T) {
 		net := newNetwork(t)
 		first, err := Open(net.config(1))
 		if err != nil {
@@ -480,7 +482,7 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 		cfg.BeatPort = DefaultBeatPort
 		if tr, err := Open(cfg); err == nil {
 			_ = tr.Close()
-			t.Fatal("it could be opened")
+			t.Fatal("Open succeeded, want an error")
 		}
 		cfg.BeatPort = DefaultBeatPort + 1
 		second, err := Open(cfg)

@@ -34,7 +34,7 @@ func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
 		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
 	}
 	if got := read(m, at(now)).Slots; got != 1 {
-		t.Errorf("capacity of a single worker is %v", got)
+		t.Errorf("got capacity %v for a single worker, want 1", got)
 	}
 }
 

@@ -16,12 +16,12 @@ func TestFarmFallback(t *testing.T) {
 		farm    Standing
 		members []Standing
 		nodes   []State
-		want    string // where to
+		want    string // name of the fallback farm
 		why     string
 	}{
 		{"a farm that is off", off, []Standing{{}}, nil, "maintenance", "it is off"},
 		{"a farm that is down", down, []Standing{{}}, nil, "sorry", "it is down"},
-		{"off goes before down", both, []Standing{{}}, nil, "maintenance", "it is off: night"},
+		{"off takes precedence over down", both, []Standing{{}}, nil, "maintenance", "it is off: night"},
 		{
 			"a farm with candidates, of which none was chosen",
 			Standing{},
@@ -31,8 +31,8 @@ func TestFarmFallback(t *testing.T) {
 		},
 		{"members that are all off", Standing{}, []Standing{off, both}, nil, "maintenance", "all its members are off or draining"},
 		{"members that are off or down", Standing{}, []Standing{off, down}, nil, "sorry", "none of its members is eligible"},
-		{"members that are off or drain", Standing{}, []Standing{off, drain}, nil, "maintenance", "all its members are off or draining"},
-		{"members that drain or are down", Standing{}, []Standing{drain, down}, nil, "sorry", "none of its members is eligible"},
+		{"members that are off or draining", Standing{}, []Standing{off, drain}, nil, "maintenance", "all its members are off or draining"},
+		{"members that are draining or down", Standing{}, []Standing{drain, down}, nil, "sorry", "none of its members is eligible"},
 		{"one member drains", Standing{}, []Standing{drain, {}}, nil, "sorry", "none of its 1 candidates remains"},
 		{"members that are all out", Standing{}, []Standing{out, out}, nil, "sorry", "none of its members is eligible"},
 		{"a farm without members", Standing{}, nil, nil, "sorry", "none of its members is eligible"},
@@ -70,18 +70,18 @@ func TestFarmFallback(t *testing.T) {
 		}
 		to, why := NewSnapshot(p).Farm("web").Forward()
 		if to.Farm != row.want || why != row.why {
-			t.Errorf("%s: goes to %q since %q, want %q since %q", row.what, to.Farm, why, row.want, row.why)
+			t.Errorf("%s: got fallback %q, reason %q; want %q, %q", row.what, to.Farm, why, row.want, row.why)
 		}
 	}
 }
 
-// A farm has no forward unless it names one for that very cause.
+// A farm uses only the fallback that is configured for its current state.
 func TestFallbacksDoNotSubstitute(t *testing.T) {
 	f := &Farm{FarmInfo: FarmInfo{
 		Standing: Standing{Off: true}, Forwards: Forwards{Down: Forward{Farm: "sorry"}},
 	}}
 	if to, _ := f.Forward(); !to.IsZero() {
-		t.Errorf("a farm that is off goes to its forward for down: %+v", to)
+		t.Errorf("a farm that is off used the fallback for down: %+v", to)
 	}
 }
 
@@ -101,12 +101,13 @@ func TestNoAnswer(t *testing.T) {
 		"":                                                  false,
 	} {
 		if NoAnswer(why) != want {
-			t.Errorf("%q: %v", why, !want)
+			t.Errorf("NoAnswer(%q) = %v, want %v", why, !want, want)
 		}
 	}
 }
 
-// Who is down by a check alone is the last resort, and nobody whom people have taken out.
+// The last resort consists of members that are down only because a health check got no response. It
+// excludes members that an operator took out of service.
 func TestLastResort(t *testing.T) {
 	now := start()
 	const refused = "connect: connection refused"
@@ -127,11 +128,11 @@ func TestLastResort(t *testing.T) {
 		want  string
 	}{
 		{"all are down", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0)}, Physicals: []Physical{app("p", down)}}, "a p"},
-		{"others are taken out", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Draining, refused, 0), peer(3, "c", Leaving, refused, 0)}, Physicals: outside}, "a"},
-		{"others answer that they want nothing", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
-		{"another one is well", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", 0)}}, ""},
-		{"another one was, and is gone", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", time.Minute)}}, "a"},
-		{"it is gone itself", Parts{Nodes: []*Node{peer(1, "a", Up, refused, time.Minute)}}, ""},
+		{"others were taken out of service", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Draining, refused, 0), peer(3, "c", Leaving, refused, 0)}, Physicals: outside}, "a"},
+		{"others respond with an error", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "GET /: 503", 0)}}, "a"},
+		{"another member is healthy", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", 0)}}, ""},
+		{"the healthy member is silent", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0), peer(2, "b", Up, "", time.Minute)}}, "a"},
+		{"the only member is silent", Parts{Nodes: []*Node{peer(1, "a", Up, refused, time.Minute)}}, ""},
 		{"the farm is off", Parts{Nodes: []*Node{peer(1, "a", Up, refused, 0)}, Farms: []FarmInfo{{Name: "web", Standing: Standing{Off: true}}}}, ""},
 	} {
 		tc.parts.Taken, tc.parts.Live = now, NewLiveSet()

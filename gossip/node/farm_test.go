@@ -22,11 +22,11 @@ func TestFarmAggregatesAnnouncements(t *testing.T) {
 		},
 	}).Farm("web")
 	if want := 10 / (40. + 80 + 10); math.Abs(f.Level-want) > 1e-9 || f.Mu != 10 {
-		t.Errorf("level %v, mu %v, want %v, 10: the silent and those without a rate do not count", f.Level, f.Mu, want)
+		t.Errorf("got level %v, mu %v; want %v, 10 (without silent members and those with no rate)", f.Level, f.Mu, want)
 	}
 	empty := NewSnapshot(Parts{Taken: start(), Live: NewLiveSet(), Nodes: []*Node{member(5, serves(4, 0, 9))}}).Farm("web")
 	if empty.Level != 0 || empty.Mu != 0 {
-		t.Errorf("level %v and mu %v of nothing", empty.Level, empty.Mu)
+		t.Errorf("no usable member: got level %v, mu %v; want 0, 0", empty.Level, empty.Mu)
 	}
 }
 
@@ -40,11 +40,11 @@ func TestShareOfAFront(t *testing.T) {
 		share  float64
 		fronts int
 	}{
-		{"alone it is all", []*Node{front(1, 50)}, 1, 1},
-		{"at the start it is all", []*Node{front(1, 0), front(2, 0)}, 1, 1},
-		{"what it dispatches of what all do", []*Node{front(1, 30), front(2, 10), front(3, 0)}, 0.75, 2},
-		{"never less than if all did the same", []*Node{front(1, 0), front(2, 30), front(3, 30)}, 1 / 3., 3},
-		{"the silent do not count", []*Node{front(1, 10), with(front(2, 90), func(n *Node) { n.Heard = start().Add(-time.Hour) })}, 1, 1},
+		{"single front", []*Node{front(1, 50)}, 1, 1},
+		{"no traffic yet", []*Node{front(1, 0), front(2, 0)}, 1, 1},
+		{"proportional to dispatched requests", []*Node{front(1, 30), front(2, 10), front(3, 0)}, 0.75, 2},
+		{"at least an equal share", []*Node{front(1, 0), front(2, 30), front(3, 30)}, 1 / 3., 3},
+		{"silent fronts are ignored", []*Node{front(1, 10), with(front(2, 90), func(n *Node) { n.Heard = start().Add(-time.Hour) })}, 1, 1},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			f := newFleet(&Parts{Taken: start(), Self: ID{1}}, row.nodes)
@@ -68,11 +68,11 @@ func TestEligibleSince(t *testing.T) {
 		change func(*Node)
 		want   time.Time
 	}{
-		{"since it was first seen", 1, same, at(1)},
-		{"that stays", 5, same, at(1)},
-		{"not while it drains", 6, func(n *Node) { n.State = Draining }, time.Time{}},
-		{"anew when it is back", 8, same, at(8)},
-		{"anew when it has started anew", 9, func(n *Node) { n.Boot = 99 }, at(9)},
+		{"first seen", 1, same, at(1)},
+		{"unchanged later", 5, same, at(1)},
+		{"zero while draining", 6, func(n *Node) { n.State = Draining }, time.Time{}},
+		{"reset after draining", 8, same, at(8)},
+		{"reset after a restart", 9, func(n *Node) { n.Boot = 99 }, at(9)},
 	} {
 		if got := see(step.at, step.change); !got.Equal(step.want) {
 			t.Errorf("%s: since %v, want %v", step.name, got, step.want)
@@ -89,17 +89,18 @@ func TestRestartDiscardsLoadReport(t *testing.T) {
 	l := see(1, 1)
 	l.Heard(Load{InFlight: 50, Slots: 4, Mu: 10}, at(1))
 	if see(2, 1); l.LastHeard().InFlight != 50 {
-		t.Errorf("heard %+v while it goes on", l.LastHeard())
+		t.Errorf("same boot: got report %+v, want it kept", l.LastHeard())
 	}
 	if see(3, 2); l.LastHeard().At != 0 {
-		t.Errorf("heard %+v after it started anew", l.LastHeard())
+		t.Errorf("after a restart: got report %+v, want none", l.LastHeard())
 	}
 }
 
 func TestHashesAreStable(t *testing.T) {
-	// Other values would make other subsets and other byHash owners in half of a cluster during an upgrade.
+	// If these values changed, old and new agents would choose different subsets and byHash members
+	// during an upgrade.
 	if a, b := stableHash([]byte("web/app1")), Mix(1); a != 0xf5a87fa21671dd22 || b != 0x910a2dec89025cc1 {
-		t.Errorf("%#x, %#x", a, b)
+		t.Errorf("hashes changed: got %#x, %#x", a, b)
 	}
 }
 
@@ -107,13 +108,13 @@ func TestAllReachable(t *testing.T) {
 	live := NewLiveSet()
 	f := NewSnapshot(Parts{Taken: start(), Live: live, Nodes: []*Node{newNode(2, "www2", "web"), newNode(3, "www3", "web")}}).Farm("web")
 	if !f.AllReachable(start()) {
-		t.Error("nothing has failed yet")
+		t.Error("AllReachable = false before any failure")
 	}
 	f.Members[1].Live.ConnectFailed(start())
 	if f.AllReachable(start()) || f.AllReachable(at(0.9)) || !f.AllReachable(at(1)) {
-		t.Error("want one unreachable for a second")
+		t.Error("want AllReachable to be false for exactly one second")
 	}
 	if (&Farm{}).AllReachable(start()) {
-		t.Error("of a farm that no snapshot made nobody knows")
+		t.Error("AllReachable = true for a farm without a snapshot, want false")
 	}
 }

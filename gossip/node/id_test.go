@@ -8,7 +8,7 @@ import (
 func TestParseIDRoundTrip(t *testing.T) {
 	for _, id := range []ID{{}, {0: 0xab, 15: 0x01}, NewID()} {
 		if got, err := ParseID(id.String()); err != nil || got != id {
-			t.Errorf("%v comes back as %v, %v", id, got, err)
+			t.Errorf("round trip of %v: got %v, %v", id, got, err)
 		}
 	}
 }
@@ -23,7 +23,7 @@ func TestParseIDRejects(t *testing.T) {
 		if err == nil || !id.IsZero() {
 			t.Errorf("ParseID(%.40q...) = %v, %v", s, id, err)
 		} else if len(err.Error()) > 400 {
-			t.Errorf("the error of %d bytes has %d", len(s), len(err.Error()))
+			t.Errorf("input of %d bytes gave an error of %d bytes, want at most 400", len(s), len(err.Error()))
 		}
 	}
 }
@@ -50,7 +50,7 @@ func FuzzParseID(f *testing.F) {
 	f.Add("DEADBEEF0000000000000000000000FF")
 	f.Fuzz(func(t *testing.T, s string) {
 		if id, err := ParseID(s); err == nil && id.String() != strings.ToLower(s) {
-			t.Errorf("%q comes back as %v", s, id)
+			t.Errorf("round trip of %q: got %v", s, id)
 		}
 	})
 }

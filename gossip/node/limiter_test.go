@@ -39,7 +39,7 @@ func TestQueueOrder(t *testing.T) {
 	}{
 		{"the oldest goes first", 0, []time.Duration{9 * s, 5 * s, s}, 9 * s},
 		{"unless its client is about to give up", 5, []time.Duration{9 * s, 5 * s, s}, 5 * s},
-		{"a more patient client keeps its place", 5, []time.Duration{13 * s, 9 * s, s}, 13 * s},
+		{"a client with a longer timeout keeps its place", 5, []time.Duration{13 * s, 9 * s, s}, 13 * s},
 		{"no worker stays idle", 5, []time.Duration{9 * s}, 9 * s},
 	} {
 		q := waitQueue{atOrigin: s}
@@ -168,7 +168,7 @@ func TestCollapseWithMoreArrivalsSetsALimitAtOnce(t *testing.T) {
 	m.limiter = limiter{slots: 2, throughput: 20, abandoned: 1, timeout: 60}
 	admit(m, at(0), 1, 40)
 	if _, queued := admit(m, at(1), 1, 10); queued == 0 {
-		t.Error("no request was queued")
+		t.Error("no request was queued, want a limit")
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// start is when the clocks of these tests begin.
+// start returns the start time of these tests.
 func start() time.Time { return time.Date(2026, time.November, 21, 12, 0, 0, 0, time.UTC) }
 
 func TestLiveCounts(t *testing.T) {
@@ -18,30 +18,30 @@ func TestLiveCounts(t *testing.T) {
 	l.Refuse()
 	l.Refuse()
 	if l.Outstanding() != 1 || l.Chosen() != 2 || l.Failed() != 1 || l.Refused() != 2 {
-		t.Errorf("%d under way, %d chosen, %d failed, %d refused", l.Outstanding(), l.Chosen(), l.Failed(), l.Refused())
+		t.Errorf("got %d outstanding, %d chosen, %d failed, %d refused; want 1, 2, 1, 2", l.Outstanding(), l.Chosen(), l.Failed(), l.Refused())
 	}
 }
 
 func TestLatencyTracksResponses(t *testing.T) {
 	var l Live
 	if l.Latency() != 0 {
-		t.Errorf("%v before the first answer", l.Latency())
+		t.Errorf("before any response: got latency %v, want 0", l.Latency())
 	}
 	l.Answered(time.Second)
 	if l.Latency() != time.Second {
-		t.Errorf("%v after one answer in a second", l.Latency())
+		t.Errorf("after one response: got latency %v, want 1s", l.Latency())
 	}
 	for range 20 {
 		l.Answered(3 * time.Second)
 	}
 	if got := l.Latency(); got < 2400*time.Millisecond || got > 2600*time.Millisecond { // 3 s - 2 s * (15/16)^20
-		t.Errorf("%v after twenty answers in 3 s each, want about 2.45 s", got)
+		t.Errorf("after 20 responses of 3 s: got latency %v, want about 2.45 s", got)
 	}
 	for range 1000 {
 		l.Answered(0)
 	}
 	if got := l.Latency(); got <= 0 || got > time.Microsecond {
-		t.Errorf("%v after many answers in no time", got)
+		t.Errorf("after many instant responses: got latency %v, want above 0 and at most 1µs", got)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestUnreachableDoublesToTenSeconds(t *testing.T) {
 	l.Connected()
 	l.ConnectFailed(now)
 	if l.Unreachable(now.Add(time.Second)) {
-		t.Error("after a connection it does not begin at one second again")
+		t.Error("a successful connection did not reset the backoff to one second")
 	}
 }
 
@@ -72,13 +72,13 @@ func TestDeclinedForASecond(t *testing.T) {
 		now := start().Add(time.Duration(i) * time.Second)
 		l.Declined(now)
 		if !l.Declines() || !l.Unreachable(now) || l.Unreachable(now.Add(time.Second)) {
-			t.Errorf("time %d: not put last for exactly a second", i+1)
+			t.Errorf("decline %d: want the member unreachable for exactly one second", i+1)
 		}
 	}
 	now := start().Add(3 * time.Second)
 	l.ConnectFailed(now)
 	if l.Declines() || l.Unreachable(now.Add(time.Second)) || !l.Unreachable(now) {
-		t.Error("a connect that fails then is not the first one")
+		t.Error("a connect failure after declines must start the backoff at one second")
 	}
 }
 
@@ -88,7 +88,7 @@ func TestOneOutageCountsOnce(t *testing.T) {
 		l.ConnectFailed(start().Add(time.Duration(i) * time.Millisecond))
 	}
 	if l.Unreachable(start().Add(time.Second)) {
-		t.Error("requests that failed together made it longer")
+		t.Error("simultaneous failures extended the backoff")
 	}
 }
 
@@ -121,7 +121,7 @@ func TestLiveConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 	if l.Outstanding() != 0 || l.Chosen() != 800 || l.Failed() != 800 || l.Refused() != 800 {
-		t.Errorf("%d under way, %d chosen, %d failed, %d refused", l.Outstanding(), l.Chosen(), l.Failed(), l.Refused())
+		t.Errorf("got %d outstanding, %d chosen, %d failed, %d refused; want 0, 800, 800, 800", l.Outstanding(), l.Chosen(), l.Failed(), l.Refused())
 	}
 }
 
@@ -131,25 +131,26 @@ func TestLiveSetSweepsUnusedMembers(t *testing.T) {
 	a.Start()
 	b.Start()
 	if s.Get("a") != a {
-		t.Fatal("another Live in the same round")
+		t.Fatal("Get returned a different Live for the same key")
 	}
 	s.Sweep()
 	s.Get("a")
-	s.Sweep() // b was not asked for since the Sweep before
+	s.Sweep() // b was not used since the previous Sweep
 	if s.Get("a") != a {
-		t.Error("one that was asked for in every round is forgotten")
+		t.Error("Sweep removed an entry that is in use")
 	}
 	if got := s.Get("b"); got == b || got.Chosen() != 0 {
-		t.Error("one that was not asked for is remembered")
+		t.Error("Sweep kept an unused entry")
 	}
 	s.Sweep()
 	s.Sweep()
 	if len(s.byKey) != 0 {
-		t.Errorf("%d are left that nobody asks for", len(s.byKey))
+		t.Errorf("%d unused entries remain, want 0", len(s.byKey))
 	}
 }
 
-// What was under way when a member died is told from what it closes afterwards.
+// Died distinguishes requests that were in flight when a member crashed from connections that the
+// member closes later.
 func TestDied(t *testing.T) {
 	var l Live
 	at := func(ms int) time.Time { return start().Add(time.Duration(ms) * time.Millisecond) }
@@ -158,18 +159,18 @@ func TestDied(t *testing.T) {
 		sent, ended int // in ms
 		want        bool
 	}{
-		{"the first", 0, 1000, true},
-		{"one that was under way, too", 900, 1001, true},
-		{"one that had long been", -60_000, 1002, true},
-		{"one that was sent before anybody knew", 1050, 1060, true},
-		{"one that was sent later", 1100, 1101, false},
-		{"one that was under way, and ended much later", 500, 2000, false},
-		{"another one soon", 5000, 6000, false},
-		{"the next death", 5000, 11_000, true},
-		{"with all that it has under way", 10_999, 11_500, true},
+		{"first failure", 0, 1000, true},
+		{"also in flight", 900, 1001, true},
+		{"in flight for a long time", -60_000, 1002, true},
+		{"sent before the crash could be noticed", 1050, 1060, true},
+		{"sent later", 1100, 1101, false},
+		{"in flight but ended much later", 500, 2000, false},
+		{"another failure soon after", 5000, 6000, false},
+		{"next crash", 5000, 11_000, true},
+		{"in flight during the next crash", 10_999, 11_500, true},
 	} {
 		if got := l.Died(at(tc.sent), at(tc.ended)); got != tc.want {
-			t.Errorf("%s: %v", tc.what, got)
+			t.Errorf("%s: Died = %v, want %v", tc.what, got, tc.want)
 		}
 	}
 }

@@ -17,21 +17,21 @@ func TestUnfit(t *testing.T) {
 		member *Member
 		want   string
 	}{
-		{"a node that is up and ready is fit", up(func(*Node) {}), ""},
-		{"a silent one, too", up(func(n *Node) { n.Heard = start().Add(-time.Hour) }), ""},
-		{"a draining one is not", up(func(n *Node) { n.State = Draining }), "draining"},
-		{"a leaving one is not", up(func(n *Node) { n.State = Leaving }), "leaving"},
-		{"nor one of unknown state", up(func(n *Node) { n.State = 77 }), "state unknown"},
-		{"nor one whose origin is down", up(func(n *Node) { n.Services[0].Ready = false }), "origin down"},
+		{"up and ready", up(func(*Node) {}), ""},
+		{"silent node is still eligible", up(func(n *Node) { n.Heard = start().Add(-time.Hour) }), ""},
+		{"draining", up(func(n *Node) { n.State = Draining }), "draining"},
+		{"leaving", up(func(n *Node) { n.State = Leaving }), "leaving"},
+		{"unknown state", up(func(n *Node) { n.State = 77 }), "state unknown"},
+		{"origin not ready", up(func(n *Node) { n.Services[0].Ready = false }), "origin down"},
 		{
-			"the reason is told",
+			"origin down with a reason",
 			up(func(n *Node) { n.Services[0].Ready, n.Services[0].Why = false, "HTTP 500" }), "origin down: HTTP 500",
 		},
-		{"a physical is always fit", &Member{URL: parseURL("http://app1")}, ""},
+		{"physical", &Member{URL: parseURL("http://app1")}, ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := row.member.Unfit(); got != row.want {
-				t.Errorf("unfit: %q, want %q", got, row.want)
+				t.Errorf("Unfit() = %q, want %q", got, row.want)
 			}
 		})
 	}
@@ -46,10 +46,10 @@ func TestAge(t *testing.T) {
 		after  time.Duration
 		want   time.Duration
 	}{
-		{"it is the time since the beat and the age of its figures", Member{Node: n}, 2 * time.Second, 2200 * time.Millisecond},
-		{"a clock that went backwards makes it no less than that of the figures", Member{Node: n}, -time.Hour, 200 * time.Millisecond},
-		{"ours is always zero", Member{Node: n, Self: true}, time.Hour, 0},
-		{"that of a physical, too", Member{URL: parseURL("http://app1")}, time.Hour, 0},
+		{"time since the beat plus the sample age", Member{Node: n}, 2 * time.Second, 2200 * time.Millisecond},
+		{"at least the sample age if the clock goes backwards", Member{Node: n}, -time.Hour, 200 * time.Millisecond},
+		{"zero for self", Member{Node: n, Self: true}, time.Hour, 0},
+		{"zero for a physical", Member{URL: parseURL("http://app1")}, time.Hour, 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := row.member.Age(start().Add(row.after)); got != row.want {
@@ -81,7 +81,7 @@ func TestAddresses(t *testing.T) {
 				t.Errorf("address %v, %v, want %q", addr, ok, row.addr)
 			}
 			if got := row.member.HostPort(); got != row.hostPort {
-				t.Errorf("connects to %s, want %s", got, row.hostPort)
+				t.Errorf("HostPort() = %s, want %s", got, row.hostPort)
 			}
 		})
 	}
@@ -90,12 +90,12 @@ func TestAddresses(t *testing.T) {
 func TestPathsOfMembers(t *testing.T) {
 	for _, row := range []struct{ name, url, want string }{
 		{"none", "http://app1:8080", ""},
-		{"a slash alone", "http://app1:8080/", ""},
+		{"only a slash", "http://app1:8080/", ""},
 		{"a path", "http://app1:8080/app", "/app"},
-		{"a slash at its end", "http://app1:8080/app/v2/", "/app/v2"},
-		{"encoded as it is there", "http://app1:8080/a%2fb/%c3%A9", "/a%2fb/%c3%A9"},
-		{"an encoded slash at its end", "http://app1:8080/a%2F", "/a%2F"},
-		{"without its query", "http://app1:8080/app?x", "/app"},
+		{"trailing slash", "http://app1:8080/app/v2/", "/app/v2"},
+		{"percent-encoding is preserved", "http://app1:8080/a%2fb/%c3%A9", "/a%2fb/%c3%A9"},
+		{"trailing encoded slash", "http://app1:8080/a%2F", "/a%2F"},
+		{"query is omitted", "http://app1:8080/app?x", "/app"},
 	} {
 		s := NewSnapshot(Parts{Live: NewLiveSet(), Physicals: []Physical{{Farm: "web", Name: "app1", URL: parseURL(row.url)}}})
 		if got := s.Farm("web").Members[0].Path(); got != row.want {
@@ -104,17 +104,17 @@ func TestPathsOfMembers(t *testing.T) {
 	}
 	n := &Node{ID: ID{1}, State: Up, Services: []Service{{Farm: "web", Ready: true}}}
 	if got := NewSnapshot(Parts{Live: NewLiveSet(), Nodes: []*Node{n}}).Farm("web").Members[0].Path(); got != "" {
-		t.Errorf("a node has the path %q", got)
+		t.Errorf("node: Path() = %q, want empty", got)
 	}
 }
 
 func TestStatsOfAPhysicalAreZero(t *testing.T) {
 	if got := (&Member{URL: parseURL("http://app1")}).Stats(); *got != (Stats{}) {
-		t.Errorf("got %+v", got)
+		t.Errorf("physical: got stats %+v, want zeros", got)
 	}
 	n := &Node{Stats: Stats{Load1: 3}}
 	if got := (&Member{Node: n}).Stats(); got != &n.Stats {
-		t.Errorf("got %+v", got)
+		t.Errorf("node: got stats %+v, want a pointer to the node's stats", got)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// BenchmarkMeter is what one request costs, by as many goroutines as there are processors; most of it is the clock.
+// BenchmarkMeter measures one request, with one goroutine per CPU. Reading the clock dominates.
 func BenchmarkMeter(b *testing.B) {
 	m := NewMeter(4, time.Now())
 	b.ReportAllocs()
@@ -17,7 +17,7 @@ func BenchmarkMeter(b *testing.B) {
 	})
 }
 
-// BenchmarkMeterAlone is the same without the clock.
+// BenchmarkMeterAlone measures one request on one goroutine, without reading the clock.
 func BenchmarkMeterAlone(b *testing.B) {
 	m, now := NewMeter(4, start()), start()
 	b.ReportAllocs()
@@ -28,7 +28,8 @@ func BenchmarkMeterAlone(b *testing.B) {
 	}
 }
 
-// BenchmarkMeterLoad is what a response to a peer costs: the request is let in by a limit, rests once, and says the load.
+// BenchmarkMeterLoad measures a request from a peer: it passes a limit, reads the load and pauses
+// once.
 func BenchmarkMeterLoad(b *testing.B) {
 	m, now := NewMeter(4, start()), start()
 	m.SetPrior(100)
@@ -36,7 +37,7 @@ func BenchmarkMeterLoad(b *testing.B) {
 	for b.Loop() {
 		r, ok := m.BeginWithin(now, 4)
 		if now = now.Add(20 * time.Microsecond); !ok || m.Load(now).Mu == 0 {
-			b.Fatal("no load")
+			b.Fatal("the request was refused or Mu is 0")
 		}
 		r.Rest(now)
 		r.Work(now)

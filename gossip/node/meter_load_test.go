@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// fails lets a request fail at once.
-func fails(m *Meter, now time.Time) {
+// failRequest records a request that fails immediately.
+func failRequest(m *Meter, now time.Time) {
 	r := m.Begin(now)
 	r.End(now, Failed, 0, false)
 }
@@ -27,7 +27,7 @@ func TestErrorsCountAsLoadOnlyAtAnOutlier(t *testing.T) {
 		m := NewMeter(4, at(0))
 		m.health.setBaseline(StatusMix{Failed: tc.usual})
 		for range tc.errors {
-			fails(m, at(0))
+			failRequest(m, at(0))
 		}
 		if got := m.Load(at(tc.at)).InFlight; got != tc.want {
 			t.Errorf("%s: load %v, want %v", tc.name, got, tc.want)
@@ -38,10 +38,10 @@ func TestErrorsCountAsLoadOnlyAtAnOutlier(t *testing.T) {
 func TestErrorsAreNotInTheAverage(t *testing.T) {
 	m := NewMeter(4, at(0))
 	for range 100 {
-		fails(m, at(0))
+		failRequest(m, at(0))
 	}
 	if s := read(m, at(2)); s.Average != 0 || s.InFlight != 0 || s.Errors != 50 || s.Mu != 0 {
-		t.Errorf("%v under way on average, %d now, %v errors a second, Mu %v; want 0, 0, 50, 0", s.Average, s.InFlight, s.Errors, s.Mu)
+		t.Errorf("got Average %v, InFlight %d, Errors %v, Mu %v; want 0, 0, 50, 0", s.Average, s.InFlight, s.Errors, s.Mu)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestOnlyFailuresCountAsLoadAfterEnd(t *testing.T) {
 	}
 	m.Refuse()
 	if got := m.Load(at(1)).InFlight; got != 0 {
-		t.Errorf("%v under way, want none", got)
+		t.Errorf("got %v in flight, want 0", got)
 	}
 }
 
@@ -62,51 +62,51 @@ func TestLoadMatchesBeat(t *testing.T) {
 	m.SetPrior(20)
 	end := busy(m, 2, 0, 0.1, 50)
 	m.Begin(at(end))
-	fails(m, at(end))
+	failRequest(m, at(end))
 	now := at(end + 0.3)
 	got := m.Load(now)
 	if s := read(m, now); got.InFlight != 1 || got.InFlight != float64(s.InFlight) || got.Slots != s.Slots || got.Mu != s.Mu {
-		t.Errorf("load %+v, beat %+v", got, s)
+		t.Errorf("got load %+v, want 1 in flight and the same values as the beat %+v", got, s)
 	}
 }
 
 func TestBeginWithinALimit(t *testing.T) {
 	for _, row := range []struct {
 		name     string
-		underWay int
+		inFlight int
 		failed   int
 		limit    float64
 		want     bool
 	}{
-		{"an idle origin and no limit to speak of", 0, 0, 0, true},
-		{"as many as the limit says", 3, 0, 3, true},
-		{"a limit between two numbers", 3, 0, 2.5, false},
+		{"idle origin with limit 0", 0, 0, 0, true},
+		{"at the limit", 3, 0, 3, true},
+		{"above a fractional limit", 3, 0, 2.5, false},
 		{"one more than the limit", 4, 0, 3, false},
 		{"errors do not count", 1, 3, 3, true},
-		{"a limit below none", 0, 0, -1, false},
+		{"negative limit", 0, 0, -1, false},
 		{"no limit", 1000, 0, math.Inf(1), true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(4, at(0))
-			for range row.underWay {
+			for range row.inFlight {
 				m.Begin(at(0))
 			}
 			for range row.failed {
-				fails(m, at(0))
+				failRequest(m, at(0))
 			}
-			before := row.underWay + row.failed
+			before := row.inFlight + row.failed
 			r, ok := m.BeginWithin(at(0), row.limit)
 			want := before
 			if row.want {
 				want++
 			}
 			if got := m.Load(at(0)).InFlight; ok != row.want || got != float64(want) {
-				t.Fatalf("%v, with %v under way then; want %v and %d", ok, got, row.want, want)
+				t.Fatalf("got admitted %v with %v in flight, want %v and %d", ok, got, row.want, want)
 			}
 			r.End(at(1), GaveUp, time.Second, false)
 			s := read(m, at(1))
-			if s.InFlight != row.underWay || s.Refusals != 0 || s.Arrivals != float64(want) {
-				t.Errorf("afterwards %d under way, %v refused and %v arrived; want %d, 0 and %d", s.InFlight, s.Refusals, s.Arrivals, row.underWay, want)
+			if s.InFlight != row.inFlight || s.Refusals != 0 || s.Arrivals != float64(want) {
+				t.Errorf("after End: got %d in flight, %v refusals, %v arrivals; want %d, 0, %d", s.InFlight, s.Refusals, s.Arrivals, row.inFlight, want)
 			}
 		})
 	}
@@ -114,20 +114,20 @@ func TestBeginWithinALimit(t *testing.T) {
 
 func TestPriorOfMu(t *testing.T) {
 	for _, row := range []struct {
-		name  string
-		prior float64
-		story func(m *Meter)
-		low   float64
-		high  float64
+		name   string
+		prior  float64
+		events func(m *Meter)
+		low    float64
+		high   float64
 	}{
-		{"nothing is known", 0, func(*Meter) {}, 0, 0},
-		{"only the fleet is known", 20, func(*Meter) {}, 20, 20},
+		{"no prior and no samples", 0, func(*Meter) {}, 0, 0},
+		{"prior only", 20, func(*Meter) {}, 20, 20},
 		{"one long request is outweighed by the prior", 20, func(m *Meter) {
 			r := m.Begin(at(0))
-			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 3 completions in 0.9 s, less the decay
+			r.End(at(0.8), Completed, 800*time.Millisecond, false) // 3 completions in 0.9 s, minus the decay
 		}, 3.3, 4},
-		{"many outweigh it", 20, func(m *Meter) { busy(m, 4, 0, 0.5, 100) }, 2, 2.5},
-		{"they are forgotten while nobody asks", 20, func(m *Meter) {
+		{"many samples outweigh the prior", 20, func(m *Meter) { busy(m, 4, 0, 0.5, 100) }, 2, 2.5},
+		{"samples decay while idle", 20, func(m *Meter) {
 			busy(m, 4, 0, 0.5, 100)
 			m.Load(at(1e5))
 		}, 19.99, 20},
@@ -135,21 +135,21 @@ func TestPriorOfMu(t *testing.T) {
 			for range 4 {
 				m.Begin(at(0))
 			}
-			m.Load(at(10)) // up to three times four seconds' work, and 4 completions of 50 ms
+			m.Load(at(10)) // about 12 slot-seconds of decayed work outweigh the prior
 		}, 0.16, 0.19},
-		{"a prior that is taken back", 0, func(m *Meter) {
+		{"prior is reset", 0, func(m *Meter) {
 			m.SetPrior(20)
 			m.SetPrior(0)
 		}, 0, 0},
-		{"less than nothing", -1, func(*Meter) {}, 0, 0},
-		{"no number", math.NaN(), func(*Meter) {}, 0, 0},
-		{"infinitely fast", math.Inf(1), func(*Meter) {}, 0, 0},
-		{"too slow to divide by", math.SmallestNonzeroFloat64, func(*Meter) {}, 0, 0},
+		{"negative prior", -1, func(*Meter) {}, 0, 0},
+		{"NaN prior", math.NaN(), func(*Meter) {}, 0, 0},
+		{"infinite prior", math.Inf(1), func(*Meter) {}, 0, 0},
+		{"subnormal prior", math.SmallestNonzeroFloat64, func(*Meter) {}, 0, 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(4, at(0))
 			m.SetPrior(row.prior)
-			row.story(m)
+			row.events(m)
 			s := Service{}
 			m.Read(&s, m.createdAt.Add(m.updatedAt))
 			if !(s.Mu >= row.low && s.Mu <= row.high) {

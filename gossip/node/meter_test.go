@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// at returns the time so many seconds after the start.
+// at returns the time the given number of seconds after start.
 func at(seconds float64) time.Time { return start().Add(time.Duration(seconds * float64(time.Second))) }
 
 func near(got, want float64) bool { return math.Abs(got-want) <= 1e-6*max(1, math.Abs(want)) }
 
-// read returns what a meter says at that time.
+// read returns the meter's values at time now.
 func read(m *Meter, now time.Time) Service {
 	var s Service
 	m.Read(&s, now)
@@ -34,7 +34,7 @@ func TestMeterCountsOnePeriod(t *testing.T) {
 		t.Errorf("%v slots, %d in flight; want 4 and 1", s.Slots, s.InFlight)
 	}
 	if !near(s.Arrivals, 1) || !near(s.Completions, 0.25) || !near(s.Errors, 0.25) || !near(s.Refusals, 0.25) {
-		t.Errorf("a second: %v arrive, %v complete, %v fail, %v are refused", s.Arrivals, s.Completions, s.Errors, s.Refusals)
+		t.Errorf("per second: got %v arrivals, %v completions, %v errors, %v refusals; want 1, 0.25, 0.25, 0.25", s.Arrivals, s.Completions, s.Errors, s.Refusals)
 	}
 	if want := (1 + 2 + 2 + 2) / 4.; !near(s.Average, want) {
 		t.Errorf("%v in flight on average, want %v", s.Average, want)
@@ -49,7 +49,7 @@ func TestMeterResetsEachPeriod(t *testing.T) {
 	read(m, at(1))
 	s := read(m, at(2))
 	if s.Arrivals != 0 || s.Completions != 0 || s.Refusals != 0 || s.Average != 0 {
-		t.Errorf("a period in which nothing happened has %+v", s)
+		t.Errorf("idle period: got %+v, want zero rates", s)
 	}
 }
 
@@ -57,17 +57,18 @@ func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	m := NewMeter(1, at(0))
 	m.Begin(at(0))
 	if s := read(m, at(0)); s.Arrivals != 0 || s.InFlight != 1 {
-		t.Errorf("without a period: %v arrive a second, %d in flight", s.Arrivals, s.InFlight)
+		t.Errorf("empty period: got %v arrivals per second, %d in flight; want 0, 1", s.Arrivals, s.InFlight)
 	}
 	if s := read(m, at(-5)); s.Arrivals != 0 {
-		t.Errorf("a clock that went backwards makes %v arrivals a second", s.Arrivals)
+		t.Errorf("clock went backwards: got %v arrivals per second, want 0", s.Arrivals)
 	}
 	if s := read(m, at(2)); !near(s.Arrivals, 0.5) || !near(s.Average, 1) {
-		t.Errorf("%v arrive a second and %v are in flight, want what came before the first Read to count", s.Arrivals, s.Average)
+		t.Errorf("got %v arrivals per second, average %v; want 0.5, 1 (counting from before the first Read)", s.Arrivals, s.Average)
 	}
 }
 
-// busy lets requests of that length run one after the other in n slots at once, and returns the end.
+// busy runs the given number of rounds of n concurrent requests that each take each seconds. It
+// returns the end time.
 func busy(m *Meter, n int, from, each float64, times int) float64 {
 	requests := make([]Metered, n)
 	for i := range times {
@@ -92,15 +93,15 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 		{"one slot, always busy", 1, 1, 0.1, 10},
 		{"four slots, all busy", 4, 4, 0.1, 10},
 		{"four slots, one busy", 4, 1, 0.1, 10},
-		{"one slot that two share at half the speed", 1, 2, 0.2, 10},
+		{"two requests share one slot at half speed", 1, 2, 0.2, 10},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(row.slots, at(0))
 			if s := read(m, at(0)); s.Mu != 0 {
-				t.Errorf("Mu is %v before anything was done", s.Mu)
+				t.Errorf("Mu is %v before any request, want 0", s.Mu)
 			}
 			end := busy(m, row.n, 0, row.each, 300)
-			// Completions come at the end of their work, so that they are up to one of them ahead.
+			// A completion counts only at the end of its work, so allow a small error.
 			if s := read(m, at(end)); math.Abs(s.Mu-row.want) > 0.05*row.want {
 				t.Errorf("Mu is %v, want %v", s.Mu, row.want)
 			}
@@ -110,8 +111,8 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 
 func TestMuDecaysWithinSeconds(t *testing.T) {
 	m := NewMeter(1, at(0))
-	end := busy(m, 1, 0, 0.1, 300)  // 10 a second
-	end = busy(m, 1, end, 0.5, 120) // a minute at 2 a second
+	end := busy(m, 1, 0, 0.1, 300)  // 10 per second
+	end = busy(m, 1, end, 0.5, 120) // a minute at 2 per second
 	if s := read(m, at(end)); math.Abs(s.Mu-2) > 0.2 {
 		t.Errorf("Mu is %v a minute after the origin became slow, want 2", s.Mu)
 	}
@@ -119,8 +120,8 @@ func TestMuDecaysWithinSeconds(t *testing.T) {
 
 func TestMuDecaysEquallyForShortRequests(t *testing.T) {
 	m := NewMeter(1, at(0))
-	end := busy(m, 1, 0, 0.0001, 300_000) // half a minute at 10,000 a second
-	end = busy(m, 1, end, 0.0002, 15_000) // three seconds, which is muDecay, at 5,000 a second
+	end := busy(m, 1, 0, 0.0001, 300_000) // 30 s at 10,000 per second
+	end = busy(m, 1, end, 0.0002, 15_000) // 3 s (muDecay) at 5,000 per second
 	want := 5000 + 5000/math.E
 	if s := read(m, at(end)); math.Abs(s.Mu-want) > 0.005*want {
 		t.Errorf("Mu is %v, want %v", s.Mu, want)
@@ -142,7 +143,7 @@ func TestMuOutlastsAnIdleDay(t *testing.T) {
 	}
 	end = busy(m, 1, end+1e6, 0.1, 3)
 	if s := read(m, at(end)); math.Abs(s.Mu-10) > 1 {
-		t.Errorf("Mu is %v after the next three requests, want theirs: 10", s.Mu)
+		t.Errorf("Mu is %v after three new requests, want 10", s.Mu)
 	}
 }
 
@@ -151,7 +152,7 @@ func TestServeTimeCoversOnlyHops(t *testing.T) {
 	own := m.Begin(at(0))
 	own.End(at(0), Completed, time.Hour, false)
 	if s := read(m, at(1)); s.Served != 0 || s.ServeTime != 0 {
-		t.Errorf("after our own clients' requests: %d served, %v each", s.Served, s.ServeTime)
+		t.Errorf("after a direct client request: got Served %d, ServeTime %v; want 0, 0", s.Served, s.ServeTime)
 	}
 	for i := range 1000 {
 		took := 100 * time.Millisecond
@@ -161,12 +162,12 @@ func TestServeTimeCoversOnlyHops(t *testing.T) {
 		r := m.Begin(at(1))
 		r.End(at(1), Completed, took, true)
 		if s := read(m, at(1)); i == 0 && s.ServeTime != time.Second {
-			t.Errorf("the first request gives %v, want its own second", s.ServeTime)
+			t.Errorf("after the first request: got ServeTime %v, want 1s", s.ServeTime)
 		}
 	}
 	s := read(m, at(2))
 	if s.Served != 1000 || s.ServeTime < 99*time.Millisecond || s.ServeTime > 101*time.Millisecond {
-		t.Errorf("%d served, %v each", s.Served, s.ServeTime)
+		t.Errorf("got Served %d, ServeTime %v; want 1000, about 100ms", s.Served, s.ServeTime)
 	}
 }
 
@@ -190,7 +191,7 @@ func TestMeterConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 	if s := read(m, at(2)); s.InFlight != 0 || s.Served != 800 || !near(s.Arrivals, 400) {
-		t.Errorf("%d in flight, %d served, %v arrived a second", s.InFlight, s.Served, s.Arrivals)
+		t.Errorf("got %d in flight, %d served, %v arrivals per second; want 0, 800, 400", s.InFlight, s.Served, s.Arrivals)
 	}
 }
 
@@ -200,14 +201,14 @@ func TestMeterSetSlots(t *testing.T) {
 	for range 3 {
 		m.Begin(at(0))
 	}
-	m.SetSlots(2, at(2)) // one slot was busy for two seconds, from now on two are
+	m.SetSlots(2, at(2)) // one slot was busy for two seconds; from now on two are
 	r.End(at(3), Completed, time.Second, false)
 	s := read(m, at(3))
 	if s.Slots != 2 || s.InFlight != 3 {
 		t.Errorf("%v slots, %d in flight; want 2 and 3", s.Slots, s.InFlight)
 	}
-	// Four slot seconds were worked for the one completion; what is longer ago weighs less.
+	// The one completion took four slot-seconds, and older work has less weight.
 	if s.Mu < 1/4. || s.Mu > 1/2. {
-		t.Errorf("a busy slot completes %v a second, want about 1/4 and a little more", s.Mu)
+		t.Errorf("Mu is %v, want 1/4 to 1/2", s.Mu)
 	}
 }

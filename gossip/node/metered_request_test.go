@@ -11,27 +11,27 @@ import (
 func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 	for _, row := range []struct {
 		name     string
-		story    func(m *Meter)
-		wantMu   float64 // before anything has lost weight but for the seconds after it
+		events   func(m *Meter)
+		wantMu   float64 // ignoring decay
 		inFlight int
 		average  float64
 	}{
-		{"one that works for a second", func(m *Meter) {
+		{"works for a second", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.End(at(1), Completed, time.Second, false)
 		}, 1, 0, 1},
-		{"one whose second half is the reader's", func(m *Meter) {
+		{"waits for the client in the second half", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.Rest(at(0.5))
 			r.End(at(1), Completed, time.Second, false)
 		}, 2, 0, 0.5},
-		{"one that rests in the middle", func(m *Meter) {
+		{"waits in the middle", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.Rest(at(0.25))
 			r.Work(at(0.75))
 			r.End(at(1), Completed, time.Second, false)
 		}, 2, 0, 0.5},
-		{"one that is told everything twice", func(m *Meter) {
+		{"repeated calls are ignored", func(m *Meter) {
 			r := m.Begin(at(0))
 			r.Work(at(0.1))
 			r.Rest(at(0.25))
@@ -42,13 +42,13 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 			r.End(at(1), Completed, time.Second, false)
 			r.Rest(at(1))
 		}, 2, 0, 0.5},
-		{"one beside one that rests for good", func(m *Meter) {
+		{"another request waits forever", func(m *Meter) {
 			slow := m.Begin(at(0))
 			slow.Rest(at(0))
 			r := m.Begin(at(0))
 			r.End(at(1), Completed, time.Second, false)
 		}, 1, 1, 1},
-		{"no request at all", func(m *Meter) {
+		{"zero Metered value", func(m *Meter) {
 			var r Metered
 			r.Rest(at(0))
 			r.Work(at(0))
@@ -57,9 +57,9 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			m := NewMeter(4, at(0))
-			row.story(m)
+			row.events(m)
 			s := read(m, at(1))
-			// Up to two steps of decay lie between the work and its end.
+			// Allow for up to two decay steps between the work and its end.
 			if math.Abs(s.Mu-row.wantMu) > 0.4*row.wantMu || s.InFlight != row.inFlight || !near(s.Average, row.average) {
 				t.Errorf("Mu %v, %d in flight, %v on average; want %v, %d, %v",
 					s.Mu, s.InFlight, s.Average, row.wantMu, row.inFlight, row.average)
@@ -72,7 +72,7 @@ func TestSlowReadersDoNotSlowTheOrigin(t *testing.T) {
 	m := NewMeter(1, at(0))
 	readers := make([]Metered, 10)
 	end := 0.0
-	for i := range 3000 { // a tenth of a second of work for each by turns, nine tenths until its reader has it
+	for i := range 3000 { // each request works for 0.1 s in turn and then waits 0.9 s for its client
 		r := &readers[i%len(readers)]
 		r.End(at(end), Completed, time.Second, false)
 		*r = m.Begin(at(end))
@@ -80,11 +80,11 @@ func TestSlowReadersDoNotSlowTheOrigin(t *testing.T) {
 		r.Rest(at(end))
 	}
 	if s := read(m, at(end)); s.InFlight != 10 || s.Mu < 9.5 || s.Mu > 10.5 {
-		t.Errorf("Mu is %v with %d under way, want 10: what the origin completes while it is asked", s.Mu, s.InFlight)
+		t.Errorf("got Mu %v with %d in flight, want 10 and 10", s.Mu, s.InFlight)
 	}
 }
 
-// Whatever is called in whatever order, the counts are those of a list of requests.
+// For any sequence of calls, the meter's counts match a simple model.
 func TestMeteredNeverMiscounts(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m, now := NewMeter(2, at(0)), at(0)
@@ -122,11 +122,11 @@ func TestMeteredNeverMiscounts(t *testing.T) {
 			},
 			"": func(rt *rapid.T) {
 				if m.inFlight != len(working)+len(resting) || m.waiting != len(resting) {
-					rt.Fatalf("%d under way, %d of them resting; want %d and %d",
+					rt.Fatalf("got %d in flight, %d waiting; want %d, %d",
 						m.inFlight, m.waiting, len(working)+len(resting), len(resting))
 				}
 				if got := m.Load(now); got.InFlight != float64(len(working)) || got.Mu < 0 || math.IsNaN(got.Mu) {
-					rt.Fatalf("load %+v", got)
+					rt.Fatalf("load %+v does not match the model", got)
 				}
 			},
 		})

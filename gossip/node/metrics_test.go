@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// figuresOf reads all figures of a member, but for those that are not known.
+// figuresOf returns all of a member's metrics whose values are known.
 func figuresOf(m *Member, now time.Time) map[string]float64 {
 	out := map[string]float64{}
 	for _, f := range Figures() {
@@ -76,12 +76,11 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-// Whoever may not be chosen is new to nobody.
 func TestSinceIsUnknownForIneligibleMember(t *testing.T) {
 	since, _ := FigureNamed("since")
 	m := &Member{Live: new(Live)}
 	if v := since.Read(m, time.Unix(1e9, 0)); !math.IsNaN(v) {
-		t.Errorf("since %v", v)
+		t.Errorf("got since = %v, want NaN", v)
 	}
 }
 
@@ -90,7 +89,7 @@ func TestFiguresAreDescribed(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range Figures() {
 		if !name.MatchString(f.Name) || f.Doc == "" || seen[f.Name] {
-			t.Errorf("%q: %q", f.Name, f.Doc)
+			t.Errorf("metric %q has an invalid or duplicate name, or no doc: %q", f.Name, f.Doc)
 		}
 		seen[f.Name] = true
 		if got, ok := FigureNamed(f.Name); !ok || got.Doc != f.Doc {
@@ -99,12 +98,12 @@ func TestFiguresAreDescribed(t *testing.T) {
 	}
 	for _, none := range []string{"", "Load1", "load", "load1 "} {
 		if f, ok := FigureNamed(none); ok {
-			t.Errorf("%q is %s", none, f.Name)
+			t.Errorf("FigureNamed(%q) = %s, want no match", none, f.Name)
 		}
 	}
 }
 
-// What is pushed is of physicals and nodes alike, and is no figure under its bare name.
+// Pushed statistics work for physicals and nodes, and only with the "stat." prefix.
 func TestPushedFigures(t *testing.T) {
 	app := &Member{Physical: &Physical{Stats: []Stat{{Name: "load1", Value: 7}, {Name: "queue", Value: 3}}}}
 	www := &Member{Node: new(Node), Service: &Service{Pushed: []Stat{{Name: "queue", Value: 0}}}}
@@ -122,7 +121,7 @@ func TestPushedFigures(t *testing.T) {
 	} {
 		f, ok := FigureNamed(row.name)
 		if !ok || f.Name != row.name || f.Doc == "" || f.Own {
-			t.Errorf("%s is %+v, %v", row.name, f, ok)
+			t.Errorf("FigureNamed(%s) = %+v, %v", row.name, f, ok)
 		}
 		got := f.Read(row.of, time.Unix(1e9, 0))
 		if got != row.want && !(math.IsNaN(got) && math.IsNaN(row.want)) {
@@ -131,7 +130,7 @@ func TestPushedFigures(t *testing.T) {
 	}
 	for _, none := range []string{"queue", "stat.", "stat", "stat. queue", "stat.1", "stat.a\nb", "Stat.queue", "stat." + strings.Repeat("q", 33)} {
 		if f, ok := FigureNamed(none); ok {
-			t.Errorf("%q is %s", none, f.Name)
+			t.Errorf("FigureNamed(%q) = %s, want no match", none, f.Name)
 		}
 	}
 }
@@ -147,7 +146,7 @@ func TestMemUsed(t *testing.T) {
 		}
 	}
 	if got := new(Stats).MemUsed(); !math.IsNaN(got) {
-		t.Errorf("of memory that is not known %v is in use", got)
+		t.Errorf("unknown memory: MemUsed() = %v, want NaN", got)
 	}
 }
 
@@ -156,18 +155,18 @@ func TestLabelsOfMembers(t *testing.T) {
 	for _, m := range []*Member{{Node: &Node{Labels: labels}}, {Physical: &Physical{Labels: labels}}} {
 		for key, want := range map[string]string{"gpu": "", "rack": "7"} {
 			if got, ok := m.Label(key); !ok || got != want {
-				t.Errorf("%s: %q, %v", key, got, ok)
+				t.Errorf("Label(%s) = %q, %v; want %q, true", key, got, ok, want)
 			}
 		}
 		for _, none := range []*Member{m, {}} {
 			if v, ok := none.Label("disk"); ok || v != "" {
-				t.Errorf("disk: %q, %v", v, ok)
+				t.Errorf("Label(disk) = %q, %v; want no label", v, ok)
 			}
 		}
 	}
 }
 
-// A front's zone, and the fastest host, concern all farms.
+// Each farm carries this front's zone and the speed of the cluster's fastest host.
 func TestFleetHasZoneAndFastest(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	one := func(id byte, zone string, speed float64, age time.Duration) *Node {
@@ -182,15 +181,15 @@ func TestFleetHasZoneAndFastest(t *testing.T) {
 		zone    string
 		fastest float64
 	}{
-		{"a node's own zone", ID{1}, "a", 100},
-		{"another's", ID{2}, "b", 100},
-		{"the silent do not count, but for oneself", ID{3}, "c", 900},
-		{"one that is no node has no zone", ID{9}, "", 100},
+		{"zone of this node", ID{1}, "a", 100},
+		{"zone of a different self", ID{2}, "b", 100},
+		{"a silent node counts only if it is self", ID{3}, "c", 900},
+		{"no zone if self is not a node", ID{9}, "", 100},
 	} {
 		nodes := []*Node{one(1, "a", 50, 0), one(2, "b", 100, time.Second), one(3, "c", 900, time.Minute)}
 		f := NewSnapshot(Parts{Taken: now, Self: row.self, Nodes: nodes, Live: NewLiveSet()}).Farm("web")
 		if f.Zone != row.zone || f.Fastest != row.fastest {
-			t.Errorf("%s: zone %q, fastest %v", row.name, f.Zone, f.Fastest)
+			t.Errorf("%s: got zone %q, fastest %v; want %q, %v", row.name, f.Zone, f.Fastest, row.zone, row.fastest)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 func TestLastHeardReturnsLatestReport(t *testing.T) {
 	var l Live
 	if h := l.LastHeard(); h != (Heard{}) {
-		t.Errorf("before anything was said: %+v", h)
+		t.Errorf("before any report: got %+v, want the zero value", h)
 	}
 	l.Start()
 	l.Heard(Load{InFlight: 9, Slots: 8, Mu: 2}, at(1))
@@ -31,15 +31,15 @@ func TestPendingForgetsErrors(t *testing.T) {
 		window time.Duration
 		want   int
 	}{
-		{"all of the last five seconds", 3.2, 5 * time.Second, 3},
-		{"not those before", 5.6, 5 * time.Second, 1},
-		{"a shorter window forgets earlier", 3.2, time.Second, 1},
-		{"a longer one later", 30, 40 * time.Second, 3},
-		{"none for no window", 3.2, 0, 0},
-		{"a window that is too long counts a minute", 59, time.Hour, 3},
-		{"after more than a minute all is forgotten", 64, time.Hour, 0},
-		{"what is written over is, too", 67.1, time.Hour, 0},
-		{"a clock that goes backwards knows only what was before", 0.2, time.Second, 2},
+		{"all errors in the window", 3.2, 5 * time.Second, 3},
+		{"older errors expire", 5.6, 5 * time.Second, 1},
+		{"short window", 3.2, time.Second, 1},
+		{"long window", 30, 40 * time.Second, 3},
+		{"zero window", 3.2, 0, 0},
+		{"window is capped at a minute", 59, time.Hour, 3},
+		{"all errors expire after a minute", 64, time.Hour, 0},
+		{"reused buckets do not count", 67.1, time.Hour, 0},
+		{"future errors do not count after the clock goes backwards", 0.2, time.Second, 2},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := l.Pending(at(row.at), row.window); got != row.want {
@@ -48,7 +48,7 @@ func TestPendingForgetsErrors(t *testing.T) {
 		})
 	}
 	if l.Failed() != 3 {
-		t.Errorf("%d failed", l.Failed())
+		t.Errorf("Failed() = %d, want 3", l.Failed())
 	}
 }
 
@@ -66,15 +66,15 @@ func TestHeardSinceSeparatesNewErrors(t *testing.T) {
 		at                float64
 		failed, forgotten float64
 	}{
-		{"two came since, and all count still", 2.4, 2, 0},
-		{"the first of the others counts no more", 5.2, 2, 1},
-		{"nor does the second", 6.9, 2, 2},
-		{"in the end nothing counts", 9, 0, 3},
+		{"two new errors and none expired", 2.4, 2, 0},
+		{"first reported error has expired", 5.2, 2, 1},
+		{"second reported error has expired", 6.9, 2, 2},
+		{"all errors have expired", 9, 0, 3},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			failed, forgotten := h.Since(&l, at(row.at), 5*time.Second)
 			if failed != row.failed || forgotten != row.forgotten {
-				t.Errorf("%v since, %v forgotten, want %v, %v", failed, forgotten, row.failed, row.forgotten)
+				t.Errorf("got %v new and %v expired errors, want %v and %v", failed, forgotten, row.failed, row.forgotten)
 			}
 		})
 	}
@@ -85,16 +85,16 @@ func TestPredictionsEndWithTheNextBeat(t *testing.T) {
 	l.Predict(7)
 	l.Predict(7)
 	if got := l.Predicted(7); got != 2 {
-		t.Errorf("%d after two", got)
+		t.Errorf("Predicted(7) = %d, want 2", got)
 	}
 	if got := l.Predicted(8); got != 0 {
-		t.Errorf("%d with the next beat", got)
+		t.Errorf("Predicted(8) = %d, want 0", got)
 	}
 	l.Predict(8)
 	if a, b := l.Predicted(7), l.Predicted(8); a != 0 || b != 1 {
-		t.Errorf("%d of the old beat, %d of the new one", a, b)
+		t.Errorf("got %d predicted for the old beat and %d for the new one, want 0 and 1", a, b)
 	}
 	if l = (Live{}); l.Predicted(0) != 0 {
-		t.Error("something is predicted before anything was")
+		t.Error("the zero Live has predicted requests")
 	}
 }

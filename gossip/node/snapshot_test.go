@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// newNode returns a node that is up and serves these farms, heard just now. Its address comes from its ID.
+// newNode returns a node that is up, serves the given farms and has a fresh beat. Its address is
+// derived from its ID.
 func newNode(id byte, name string, farms ...string) *Node {
 	n := &Node{
 		ID: ID{id}, Name: name, State: Up, Interval: time.Second, Heard: start(),
@@ -22,7 +23,7 @@ func newNode(id byte, name string, farms ...string) *Node {
 	return n
 }
 
-// with returns the node after a change.
+// with applies change to n and returns n.
 func with(n *Node, change func(*Node)) *Node {
 	change(n)
 	return n
@@ -81,9 +82,9 @@ func TestSnapshotSortsMembersIntoLists(t *testing.T) {
 	web, reports := s.Farm("web"), s.Farm("reports")
 	for _, row := range []struct{ what, got, want string }{
 		{"members of web", memberNames(web.Members), "www9 www1 www2 www3 www4 www5 www6 www7"},
-		{"candidates of web: silence is byAge's business", memberNames(web.Candidates), "www9 www1 www2"},
-		{"draining of web: not those whose origin is down", memberNames(web.Draining), "www3"},
-		{"members of reports: physicals last, as in the file", memberNames(reports.Members), "www9 b a"},
+		{"candidates of web, including silent nodes", memberNames(web.Candidates), "www9 www1 www2"},
+		{"draining members of web, except those whose origin is down", memberNames(web.Draining), "www3"},
+		{"members of reports, physicals last in configured order", memberNames(reports.Members), "www9 b a"},
 		{"candidates of reports", memberNames(reports.Candidates), "www9 b a"},
 	} {
 		if row.got != row.want {
@@ -98,7 +99,7 @@ func TestSnapshotSortsMembersIntoLists(t *testing.T) {
 	}
 }
 
-// What drains keeps its sessions, if nothing else speaks against it.
+// A draining physical keeps its sessions unless it is also down or out, or its farm is off.
 func TestPhysicalsThatDrain(t *testing.T) {
 	p := Parts{Taken: start(), Live: NewLiveSet()}
 	for name, s := range map[string]Standing{
@@ -119,7 +120,7 @@ func TestPhysicalsThatDrain(t *testing.T) {
 	}
 	m := s.Farm("web").Draining[0]
 	if m.Unfit() != "drain: update" || !m.Live.Since().IsZero() {
-		t.Errorf("it is unfit since %q, and may be chosen since %v", m.Unfit(), m.Live.Since())
+		t.Errorf("got Unfit %q, Since %v; want \"drain: update\" and the zero time", m.Unfit(), m.Live.Since())
 	}
 }
 
@@ -127,7 +128,7 @@ func TestSnapshotSharesNothingWithItsParts(t *testing.T) {
 	nodes := []*Node{newNode(2, "b", "web"), newNode(1, "a", "web")}
 	NewSnapshot(Parts{Taken: start(), Nodes: nodes, Live: NewLiveSet()})
 	if got := nodeNames(nodes); got != "b a" {
-		t.Errorf("the caller's nodes became %s", got)
+		t.Errorf("NewSnapshot reordered the caller's nodes: %s", got)
 	}
 }
 
@@ -151,17 +152,17 @@ func TestSnapshotsShareLive(t *testing.T) {
 		}
 	}
 	if len(seen) != 3 {
-		t.Errorf("three members have %d Live", len(seen))
+		t.Errorf("got %d Live values for three members, want 3", len(seen))
 	}
 }
 
 func TestPureBalancerHasNoSelfInAFarm(t *testing.T) {
 	s := NewSnapshot(Parts{Taken: start(), Self: ID{9}, Live: NewLiveSet(), Nodes: []*Node{newNode(1, "www1", "web"), newNode(9, "lb")}})
 	if s.Farm("web").Self != nil {
-		t.Errorf("self is %v", s.Farm("web").Self)
+		t.Errorf("got Self %v, want nil", s.Farm("web").Self)
 	}
 	if NewSnapshot(Parts{Live: NewLiveSet()}).Farms != nil {
-		t.Error("a cluster of nobody has farms")
+		t.Error("an empty cluster has farms")
 	}
 }
 
@@ -179,33 +180,33 @@ func TestReplacedNodes(t *testing.T) {
 		want  string
 	}{
 		{"a new ID at an address replaces the silent one", []*Node{with(newNode(1, "old"), seconds(3.1)), with(newNode(2, "new"), seconds(0))}, "new"},
-		{"in whatever order", []*Node{with(newNode(2, "new"), seconds(0)), with(newNode(1, "old"), seconds(3.1))}, "new"},
+		{"input order does not matter", []*Node{with(newNode(2, "new"), seconds(0)), with(newNode(1, "old"), seconds(3.1))}, "new"},
 		{"not before three intervals", []*Node{with(newNode(1, "old"), seconds(3)), with(newNode(2, "new"), seconds(0))}, "new old"},
-		{"both stay if both are heard", []*Node{with(newNode(1, "a"), seconds(0.5)), with(newNode(2, "b"), seconds(0))}, "a b"},
-		{"of two silent ones the last heard stays", []*Node{with(newNode(1, "a"), seconds(60)), with(newNode(2, "b"), seconds(50))}, "b"},
-		{"a silent one that nobody replaced stays", []*Node{with(newNode(1, "a"), seconds(60))}, "a"},
+		{"both stay if both are live", []*Node{with(newNode(1, "a"), seconds(0.5)), with(newNode(2, "b"), seconds(0))}, "a b"},
+		{"the more recent of two silent nodes stays", []*Node{with(newNode(1, "a"), seconds(60)), with(newNode(2, "b"), seconds(50))}, "b"},
+		{"a silent node without a replacement stays", []*Node{with(newNode(1, "a"), seconds(60))}, "a"},
 		{
 			"another port is another address",
 			[]*Node{with(with(newNode(1, "a"), seconds(60)), other), with(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
 		{
-			"three, of which two are gone",
+			"one live and two silent nodes",
 			[]*Node{with(newNode(1, "a"), seconds(60)), with(newNode(2, "b"), seconds(0)), with(newNode(3, "c"), seconds(30))},
 			"b",
 		},
 		{
-			"nobody replaces ourselves",
+			"self is never replaced",
 			[]*Node{with(newNode(9, "self"), seconds(60)), with(newNode(2, "b"), seconds(0))},
 			"self b",
 		},
 		{
-			"old figures in a fresh beat are no silence",
+			"old metrics in a fresh beat are not silence",
 			[]*Node{with(with(newNode(1, "a"), seconds(0.5)), func(n *Node) { n.SampleAge = time.Minute }), with(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
 		{
-			"the silent one's own interval counts",
+			"uses the silent node's own interval",
 			[]*Node{with(with(newNode(1, "a"), seconds(5)), func(n *Node) { n.Interval = 2 * time.Second }), with(newNode(2, "b"), seconds(0))},
 			"a b",
 		},
@@ -213,7 +214,7 @@ func TestReplacedNodes(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			s := NewSnapshot(Parts{Taken: start(), Self: ID{9}, Nodes: row.nodes, Live: NewLiveSet()})
 			if got := nodeNames(s.Nodes); got != row.want {
-				t.Errorf("left %q, want %q", got, row.want)
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
@@ -226,11 +227,11 @@ func TestEqualNamesAreOrderedByID(t *testing.T) {
 		ids = append(ids, n.ID[0])
 	}
 	if !slices.Equal(ids, []byte{1, 2, 3}) {
-		t.Errorf("IDs in the order %v", ids)
+		t.Errorf("got IDs %v, want [1 2 3]", ids)
 	}
 }
 
-// A snapshot is made up to twenty times a second.
+// The agent makes up to twenty snapshots per second.
 func BenchmarkNewSnapshot(b *testing.B) {
 	p := Parts{Taken: start(), Live: NewLiveSet()}
 	for i := range 100 {
@@ -244,14 +245,15 @@ func BenchmarkNewSnapshot(b *testing.B) {
 	}
 }
 
-// Beats look old by the clock if it is the snapshot that was not made anew. It is then its own time that counts.
+// If the snapshot itself is stale, its beats would wrongly look old. So its clock stops after a
+// second.
 func TestStaleSnapshotClock(t *testing.T) {
 	s := NewSnapshot(Parts{Taken: start(), Live: NewLiveSet()})
 	for _, c := range []struct{ after, want time.Duration }{
 		{0, 0}, {100 * time.Millisecond, 100 * time.Millisecond}, {time.Second, time.Second}, {13 * time.Second, time.Second},
 	} {
 		if got := s.Clock(start().Add(c.after)).Sub(start()); got != c.want {
-			t.Errorf("%v after it was taken its clock shows %v, want %v", c.after, got, c.want)
+			t.Errorf("%v after the snapshot: Clock advanced by %v, want %v", c.after, got, c.want)
 		}
 	}
 }

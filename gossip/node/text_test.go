@@ -20,16 +20,16 @@ func wide(s string, order binary.AppendByteOrder) (out []byte) {
 func TestPlainText(t *testing.T) {
 	const text = "a = ü\n😀\n"
 	for _, row := range []struct{ name, saved, want string }{
-		{"a mark is dropped", "\ufeff" + text, text},
-		{"so is that of a second file", "\ufeffa\n\ufeffb", "a\nb"},
+		{"BOM is dropped", "\ufeff" + text, text},
+		{"BOM of a concatenated file is dropped", "\ufeffa\n\ufeffb", "a\nb"},
 		{"PowerShell's UTF-16 is decoded", string(wide("\ufeff"+text, binary.LittleEndian)), text},
-		{"also the other way round, without a mark", string(wide(text, binary.BigEndian)), text},
+		{"big-endian UTF-16 without a BOM is decoded", string(wide(text, binary.BigEndian)), text},
 		{"UTF-32 is decoded", "\xff\xfe\x00\x00a\x00\x00\x00", "a"},
 		{"CR ends a line", "a\rb\r", "a\nb\n"},
 		{"CRLF that was converted twice ends one line", "a\r\r\nb", "a\nb"},
 		{"Ctrl-Z is dropped", "a\r\n\x1a", "a\r\n"},
-		{"Latin-1 is not guessed at", "gr\xfcn", "gr\xfcn"},
-		{"nor is half a character", "\xff\xfea\x00\x3d\xd8", "\xff\xfea\x00\x3d\xd8"},
+		{"Latin-1 is unchanged", "gr\xfcn", "gr\xfcn"},
+		{"incomplete UTF-16 is unchanged", "\xff\xfea\x00\x3d\xd8", "\xff\xfea\x00\x3d\xd8"},
 	} {
 		if got := string(PlainText([]byte(row.saved))); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
@@ -45,13 +45,13 @@ func TestParseDuration(t *testing.T) {
 	} {
 		for _, typed := range all {
 			if got, err := ParseDuration(typed); got != want || err != nil {
-				t.Errorf("%q is %v, %v; want %v", typed, got, err, want)
+				t.Errorf("ParseDuration(%q) = %v, %v; want %v", typed, got, err, want)
 			}
 		}
 	}
 	for _, typed := range []string{"", "5", "s", "1,5s", "1 500ms", "1h 30", "1 month", "99999w", "01:30"} {
 		if got, err := ParseDuration(typed); err == nil {
-			t.Errorf("%q is taken for %v", typed, got)
+			t.Errorf("ParseDuration(%q) = %v, want an error", typed, got)
 		}
 	}
 }
@@ -61,11 +61,11 @@ func FuzzTextInput(f *testing.F) {
 	f.Add("\xff\xfea\x00\r\x00")
 	f.Fuzz(func(t *testing.T, s string) {
 		if d, err := ParseDuration(s); err == nil && d < 0 && s[0] != '-' {
-			t.Errorf("%q is %v", s, d)
+			t.Errorf("ParseDuration(%q) = %v, want no negative result", s, d)
 		}
 		plain := PlainText([]byte(s))
 		if utf8.ValidString(s) && !strings.Contains(s, "\x00") && !bytes.Equal(PlainText(wide("\ufeff"+s, binary.BigEndian)), plain) {
-			t.Errorf("%q is something else in UTF-16", s)
+			t.Errorf("%q decodes differently from UTF-16", s)
 		}
 	})
 }

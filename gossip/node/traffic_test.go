@@ -14,12 +14,12 @@ func TestAPercentileIsOffByLessThanAQuarter(t *testing.T) {
 		sum.Add(&one)
 		for _, share := range []float64{0.5, 0.99} {
 			if got := sum.Wait(share); (got - d).Abs() > d/4 {
-				t.Fatalf("all took %v, and %v of them are said to have taken %v", d, share, got)
+				t.Fatalf("all requests took %v, but quantile %v is %v", d, share, got)
 			}
 		}
 	}
 	if low, high := WaitBucket(-time.Second), WaitBucket(math.MaxInt64); low != 0 || high != WaitBuckets-1 {
-		t.Errorf("the ends are in the buckets %d and %d", low, high)
+		t.Errorf("got buckets %d and %d for the extremes, want the first and the last", low, high)
 	}
 }
 

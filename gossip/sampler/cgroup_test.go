@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// parseGroups reads lines as they stand in /proc/self/cgroup.
+// parseGroups parses lines in the format of /proc/self/cgroup.
 func parseGroups(t *testing.T, text string) []procfs.Cgroup {
 	t.Helper()
 	var groups []procfs.Cgroup
@@ -35,29 +35,29 @@ func TestReadCgroupLimits(t *testing.T) {
 		want               limits
 	}{
 		{
-			"each level of version 2 holds, the tightest wins", "v2", "0::/system.slice/backhand.service",
+			"v2 uses the tightest limit of all levels", "v2", "0::/system.slice/backhand.service",
 			limits{0.5, 4 * gib, 2 * gib},
 		},
-		{"a group that is not limited itself", "v2", "0::/system.slice", limits{inf, 4 * gib, 2 * gib}},
-		{"the root of a host has no limit", "v2", "0::/", limits{inf, none, none}},
-		{"a group that is gone: those above it count", "v2", "0::/system.slice/gone/deep", limits{inf, 4 * gib, 2 * gib}},
-		{"outside of our namespace", "v2", "0::/../../system.slice", limits{inf, 4 * gib, 2 * gib}},
+		{"group without a CPU limit", "v2", "0::/system.slice", limits{inf, 4 * gib, 2 * gib}},
+		{"root group has no limit", "v2", "0::/", limits{inf, none, none}},
+		{"missing group uses its ancestors", "v2", "0::/system.slice/gone/deep", limits{inf, 4 * gib, 2 * gib}},
+		{"group outside the namespace", "v2", "0::/../../system.slice", limits{inf, 4 * gib, 2 * gib}},
 		{"a container sees its group as the root", "container", "0::/", limits{1.5, 2 * gib, 5 * gib / 4}},
 		{
-			"a container without a namespace sees the path of the host", "container", "0::/docker/0123456789abcdef",
+			"container without a cgroup namespace sees the host's path", "container", "0::/docker/0123456789abcdef",
 			limits{1.5, 2 * gib, 5 * gib / 4},
 		},
 		{
-			"version 1 with 2 beside it", "hybrid", "9:name=systemd:/web\n4:memory:/web\n2:cpu,cpuacct:/web\n0::/system.slice",
+			"v1 and v2 together", "hybrid", "9:name=systemd:/web\n4:memory:/web\n2:cpu,cpuacct:/web\n0::/system.slice",
 			limits{2.5, gib, 3 * gib / 4},
 		},
 		{
-			"version 1 without a limit but the largest number", "hybrid", "4:memory:/\n2:cpu,cpuacct:/\n0::/",
+			"v1 reports no limit as the largest number", "hybrid", "4:memory:/\n2:cpu,cpuacct:/\n0::/",
 			limits{inf, 9223372036854771712, 9223372036854771712 - 3*gib},
 		},
-		{"one hierarchy for CPU and memory that is not mounted", "hybrid", "3:cpu,memory:/web", limits{inf, gib, 3 * gib / 4}},
+		{"combined CPU and memory hierarchy is not mounted", "hybrid", "3:cpu,memory:/web", limits{inf, gib, 3 * gib / 4}},
 		{"no control groups at all", "absent", "0::/system.slice", limits{inf, none, none}},
-		{"nothing that limits", "hybrid", "5:devices:/web\n8:pids:/", limits{inf, none, none}},
+		{"only unrelated controllers", "hybrid", "5:devices:/web\n8:pids:/", limits{inf, none, none}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := readCgroupLimits(os.DirFS("testdata/cgroup/"+c.root), parseGroups(t, c.groups))
@@ -77,7 +77,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 		err         string
 	}{
 		{
-			name: "a link of the controller's own name", group: "2:cpu,cpuacct:/",
+			name: "controller mounted under its own name", group: "2:cpu,cpuacct:/",
 			fs:   fstest.MapFS{"cpu/cpu.cfs_quota_us": file("50000"), "cpu/cpu.cfs_period_us": file("100000")},
 			want: limits{0.5, math.MaxUint64, math.MaxUint64},
 		},
@@ -89,7 +89,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 			want: limits{1, 4096, 4096},
 		},
 		{
-			name: "a group named unified is no mount", group: "0::/web",
+			name: "a group named unified is not a mount", group: "0::/web",
 			fs:   fstest.MapFS{"cgroup.controllers": file("cpu"), "unified/cpu.max": file("1000 100000"), "web/cpu.max": file("max")},
 			want: noLimits(),
 		},
@@ -107,7 +107,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 			want: limits{math.Inf(1), 4096, 3072},
 		},
 		{
-			name: "memory.high of a parent, and none of its own", group: "0::/web",
+			name: "memory.high only on the parent", group: "0::/web",
 			fs: fstest.MapFS{
 				"cgroup.controllers": file(""), "memory.high": file("4096"),
 				"web/memory.high": file("max"), "web/memory.max": file("8192"),
@@ -123,17 +123,17 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 			want: limits{math.Inf(1), 4096, 4096},
 		},
 		{
-			name: "a quota that is none", group: "0::/a",
+			name: "invalid quota", group: "0::/a",
 			fs:  fstest.MapFS{"cgroup.controllers": file(""), "a/cpu.max": file("half 100000")},
 			err: `a/cpu.max: quota "half"`,
 		},
 		{
-			name: "a limit that is none", group: "0::/",
+			name: "invalid memory limit", group: "0::/",
 			fs:  fstest.MapFS{"cgroup.controllers": file(""), "memory.max": file("-1")},
 			err: `memory.max: "-1", want a number of bytes`,
 		},
 		{
-			name: "a period that is none", group: "2:cpu:/",
+			name: "zero period", group: "2:cpu:/",
 			fs:  fstest.MapFS{"cpu/cpu.cfs_quota_us": file("1"), "cpu/cpu.cfs_period_us": file("0")},
 			err: `cpu/cpu.cfs_quota_us: quota "1" and period "0"`,
 		},
@@ -199,7 +199,7 @@ func FuzzMemoryLimits(f *testing.F) {
 		}
 		l, err := readCgroupLimits(fsys, []procfs.Cgroup{{Path: "/a"}})
 		if err == nil && l.memoryAvailable > l.memory {
-			t.Errorf("more available than there is: %+v", l)
+			t.Errorf("available memory exceeds the limit: %+v", l)
 		}
 	})
 }
@@ -215,11 +215,11 @@ func FuzzCgroupAncestors(f *testing.F) {
 		last := ""
 		for d := range cgroupAncestors(mount, group) {
 			if last = d; mount == "cpu" && d != "cpu" && !strings.HasPrefix(d, "cpu/") || strings.HasPrefix(d, "../") {
-				t.Fatalf("dirs(%q, %q) leaves the mount: %q", mount, group, d)
+				t.Fatalf("cgroupAncestors(%q, %q) leaves the mount: %q", mount, group, d)
 			}
 		}
 		if last != mount {
-			t.Errorf("dirs(%q, %q) ends at %q, want the mount", mount, group, last)
+			t.Errorf("cgroupAncestors(%q, %q) ends at %q, want the mount", mount, group, last)
 		}
 	})
 }

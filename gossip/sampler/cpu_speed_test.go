@@ -17,10 +17,10 @@ func TestSpeed(t *testing.T) {
 	}
 }
 
-// On a busy host a slice takes longer by the clock, and finds the same speed.
+// On a busy host the benchmark takes more wall time but must measure the same speed.
 func TestSpeedUsesThreadCPUTime(t *testing.T) {
 	if _, ok := threadCPUTime(); !ok {
-		t.Skip("this system does not tell for how long a thread has run")
+		t.Skip("thread CPU time is not available on this system")
 	}
 	alone := Speed(50 * time.Millisecond)
 	var done atomic.Bool
@@ -37,13 +37,13 @@ func TestSpeedUsesThreadCPUTime(t *testing.T) {
 	busy := Speed(50 * time.Millisecond)
 	done.Store(true)
 	wg.Wait()
-	if busy < alone/3 { // two threads of one core share it
-		t.Errorf("a busy host has the speed %.1f, and alone %.1f", busy, alone)
+	if busy < alone/3 { // hyperthreads share a core
+		t.Errorf("got speed %.1f on a busy host and %.1f on an idle one, want at least a third", busy, alone)
 	}
 }
 
 func TestBenchmarkLoopConvergesToSqrt3(t *testing.T) {
 	if got := runBenchmarkLoop(1, 1000); math.Abs(got-math.Sqrt(3)) > 1e-9 {
-		t.Errorf("spin comes to %v, want the square root of 3", got)
+		t.Errorf("got %v, want the square root of 3", got)
 	}
 }

@@ -14,11 +14,11 @@ func TestDistortionReportsSystemdUnitLimits(t *testing.T) {
 		file, text string
 		want       Distortion
 	}{
-		"CPUQuota of the unit is one":          {group + "/cpu.max", "50000 100000", Distortion{Unit: "backhand.service", CPUs: 0.5}},
-		"MemoryMax of the unit is one":         {group + "/memory.max", "1024", Distortion{Unit: "backhand.service", Memory: 1024}},
-		"a quota above the host's CPUs is not": {group + "/cpu.max", "900000 100000", Distortion{}},
-		"that of all services is not":          {"system.slice/cpu.max", "50000 100000", Distortion{}},
-		"nor that of a container":              {"cpu.max", "50000 100000", Distortion{}},
+		"CPUQuota of the unit is reported":       {group + "/cpu.max", "50000 100000", Distortion{Unit: "backhand.service", CPUs: 0.5}},
+		"MemoryMax of the unit is reported":      {group + "/memory.max", "1024", Distortion{Unit: "backhand.service", Memory: 1024}},
+		"quota above the host's CPUs is ignored": {group + "/cpu.max", "900000 100000", Distortion{}},
+		"quota of the slice is ignored":          {"system.slice/cpu.max", "50000 100000", Distortion{}},
+		"quota of a container is ignored":        {"cpu.max", "50000 100000", Distortion{}},
 	} {
 		u := readSystemdUnit(fstest.MapFS{"cgroup.controllers": {}, c.file: {Data: []byte(c.text)}}, []procfs.Cgroup{{Path: "/" + group}})
 		h := &Host{last: reading{systemdUnit: u, cpus: 4, memTotal: 1 << 30}}
@@ -30,13 +30,13 @@ func TestDistortionReportsSystemdUnitLimits(t *testing.T) {
 
 func TestOnlySustainedStealTimeCounts(t *testing.T) {
 	if got := updateStealAverage(0, procfs.CPUStat{}, procfs.CPUStat{Steal: 60}, time.Minute); got > 0.1 {
-		t.Errorf("after one pause %.2f counts as stolen", got)
+		t.Errorf("after one pause: got steal average %.2f, want at most 0.1", got)
 	}
 	got := 0.0
 	for range 300 {
 		got = updateStealAverage(got, procfs.CPUStat{}, procfs.CPUStat{User: 0.7, Steal: 0.3}, time.Second)
 	}
 	if got < 0.29 || got > 0.3 {
-		t.Errorf("after five minutes of 0.3 it is %.2f", got)
+		t.Errorf("after five minutes at 0.3: got steal average %.2f, want 0.3", got)
 	}
 }

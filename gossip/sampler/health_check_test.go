@@ -22,57 +22,57 @@ func TestCheck(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		path   string // "" is a TCP connect
+		path   string // empty for a TCP check
 		origin *fake
 		dial   func(context.Context, string, string) (net.Conn, error)
 		good   func(int) bool
-		why    string // "" is good
+		why    string // empty if the check passes
 	}{
-		{name: "a connection is enough", origin: &fake{answer: silent}},
-		{name: "nobody listens", origin: &fake{err: errRefused}, why: "connect: connection refused"},
-		{name: "nobody answers the connect", dial: hang, why: "connect: no answer within 1s"},
-		{name: "no such name", origin: &fake{err: &net.DNSError{Err: "no such host", Name: "origin.test"}}, why: "connect: no such host"},
+		{name: "TCP connect succeeds", origin: &fake{answer: silent}},
+		{name: "connection refused", origin: &fake{err: errRefused}, why: "connect: connection refused"},
+		{name: "connect timeout", dial: hang, why: "connect: no answer within 1s"},
+		{name: "unknown host", origin: &fake{err: &net.DNSError{Err: "no such host", Name: "origin.test"}}, why: "connect: no such host"},
 		{name: "200", path: "/health", origin: &fake{answer: response(200)}},
 		{name: "399", path: "/health", origin: &fake{answer: response(399)}},
-		{name: "204 without a body", path: "/health", origin: &fake{answer: says("HTTP/1.1 204 No Content\r\n\r\n")}},
-		{name: "HTTP/1.0 until the end", path: "/health", origin: &fake{answer: says("HTTP/1.0 200 OK\r\n\r\nhello")}},
+		{name: "204 without a body", path: "/health", origin: &fake{answer: respondWith("HTTP/1.1 204 No Content\r\n\r\n")}},
+		{name: "HTTP/1.0 body until close", path: "/health", origin: &fake{answer: respondWith("HTTP/1.0 200 OK\r\n\r\nhello")}},
 		{
-			name: "a body that does not come", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n")},
+			name: "missing body", path: "/health",
+			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n")},
 		},
 		{
 			name: "100 and then 200", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")},
+			origin: &fake{answer: respondWith("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")},
 		},
 		{name: "400", path: "/health", origin: &fake{answer: response(400)}, why: "GET /health: 400"},
 		{name: "503", path: "/health", origin: &fake{answer: response(503)}, why: "GET /health: 503"},
 		{
-			name: "401, which is good here", path: "/health", good: func(s int) bool { return s == 401 },
+			name: "401 configured as healthy", path: "/health", good: func(s int) bool { return s == 401 },
 			origin: &fake{answer: response(401)},
 		},
 		{
-			name: "200, which is not", path: "/health", good: func(s int) bool { return s == 401 },
+			name: "200 not configured as healthy", path: "/health", good: func(s int) bool { return s == 401 },
 			origin: &fake{answer: response(200)}, why: "GET /health: 200",
 		},
 		{
 			name: "101", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 101 Switching\r\n\r\n")},
+			origin: &fake{answer: respondWith("HTTP/1.1 101 Switching\r\n\r\n")},
 			why:    "GET /health: 101",
 		},
 		{
-			name: "the query is asked and shown", path: "/h?a=1",
+			name: "query is included in the reason", path: "/h?a=1",
 			origin: &fake{answer: response(500)},
 			why:    "GET /h?a=1: 500",
 		},
 		{name: "refused", path: "/health", origin: &fake{err: errRefused}, why: "connect: connection refused"},
-		{name: "no connection in time", path: "/health", dial: hang, why: "connect: no answer within 1s"},
+		{name: "HTTP connect timeout", path: "/health", dial: hang, why: "connect: no answer within 1s"},
 		{name: "silence", path: "/health", origin: &fake{answer: silent}, why: "GET /health: no answer within 1s"},
 		{
-			name: "1xx without end", path: "/health", origin: &fake{answer: says(strings.Repeat("HTTP/1.1 102 X\r\n\r\n", 2000))},
+			name: "endless 1xx responses", path: "/health", origin: &fake{answer: respondWith(strings.Repeat("HTTP/1.1 102 X\r\n\r\n", 2000))},
 			why: "GET /health: head longer than 16384 bytes",
 		},
 		{
-			name: "answers and closes before it is asked", path: "/health",
+			name: "responds and closes before the request is sent", path: "/health",
 			dial: func(context.Context, string, string) (net.Conn, error) {
 				return deaf{response: strings.NewReader(overloaded)}, nil
 			},
@@ -84,34 +84,34 @@ func TestCheck(t *testing.T) {
 			why:    "GET /health: closed before the answer was whole",
 		},
 		{
-			name: "half a head", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nX: y\r\n")},
+			name: "truncated header", path: "/health",
+			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nX: y\r\n")},
 			why:    "GET /health: closed before the answer was whole",
 		},
 		{
-			name: "no HTTP", path: "/health", origin: &fake{answer: says("SSH-2.0-OpenSSH_9.2\r\n\r\n")},
+			name: "not HTTP", path: "/health", origin: &fake{answer: respondWith("SSH-2.0-OpenSSH_9.2\r\n\r\n")},
 			why: "GET /health: The first line has no valid HTTP version.",
 		},
 		{
-			name: "what clients get, too, though it is not what HTTP wants", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\nContent-Length : 2, 2\n\nok")},
+			name: "irregular response that the proxy accepts", path: "/health",
+			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\nContent-Length : 2, 2\n\nok")},
 		},
 		{
-			name: "what clients do not get", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok")},
+			name: "irregular response that the proxy rejects", path: "/health",
+			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nok")},
 			why:    "GET /health: Content-Length has more than one value.",
 		},
 		{
-			name: "a status without a meaning, which is good here", path: "/health", good: func(s int) bool { return s == 999 },
+			name: "nonstandard status configured as healthy", path: "/health", good: func(s int) bool { return s == 999 },
 			origin: &fake{answer: response(999)},
 		},
 		{
-			name: "a head without end", path: "/health",
-			origin: &fake{answer: says("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes+8<<10) + "\r\n\r\n")},
+			name: "oversized header", path: "/health",
+			origin: &fake{answer: respondWith("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderBytes+8<<10) + "\r\n\r\n")},
 			why:    `GET /health: head longer than 16384 bytes`,
 		},
 		{
-			name: "a long path is cut, not the reason", path: long, origin: &fake{answer: silent},
+			name: "long path is truncated to keep the reason", path: long, origin: &fake{answer: silent},
 			why: "GET /longlonglonglonglonglonglonglonglon...: no answer within 1s",
 		},
 	} {
@@ -173,7 +173,7 @@ func TestNotReadyBeforeTheFirstCheck(t *testing.T) {
 		t.Errorf("Ready() = %v, %q", ready, why)
 	}
 	if _, _, ok := o.Busy(); ok || o.StatusError() != nil {
-		t.Error("Busy and StatusError know something before the first probe")
+		t.Error("Busy or StatusError has a result before the first probe")
 	}
 	if o.Farm() != "web" {
 		t.Errorf("Farm() = %q", o.Farm())
@@ -201,7 +201,7 @@ func TestCheckAndStatusShareTheTimeout(t *testing.T) {
 			t.Errorf("the probe took %v, want 1s for both", took)
 		}
 		if ready, _ := o.Ready(); !ready || o.StatusError() == nil {
-			t.Error("a slow status page made the origin down, or was read")
+			t.Error("want the origin ready and a status error after a slow status page")
 		}
 	})
 }
@@ -217,7 +217,7 @@ func FuzzFormatGetFailure(f *testing.F) {
 		}
 		why := new(Origin).formatGetFailure(u, reason)
 		if len(why) > node.MaxWhy || strings.ToValidUTF8(why, "") != why {
-			t.Errorf("whyNot(%q, %q) = %q, %d bytes", path, reason, why, len(why))
+			t.Errorf("formatGetFailure(%q, %q) = %q (%d bytes), want valid UTF-8 within MaxWhy", path, reason, why, len(why))
 		}
 		if u.Host != "h" {
 			t.Errorf("check %q goes to the host %q", path, u.Host)
@@ -225,7 +225,7 @@ func FuzzFormatGetFailure(f *testing.F) {
 	})
 }
 
-// A SYN that is lost on the way is sent again by TCP only after a second: that puts no server down that is well.
+// TCP retransmits a lost SYN only after a second. That must not mark a healthy server as down.
 func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 	for _, path := range []string{"", "/health"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -239,7 +239,7 @@ func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 			}})
 			for range 3 {
 				if o.Probe(t.Context()); dials%2 != 0 {
-					t.Errorf("check %q: %d dials", path, dials)
+					t.Errorf("check %q: got %d dials, want two per probe", path, dials)
 				}
 				if ready, why := o.Ready(); !ready {
 					t.Errorf("check %q: down, %q", path, why)

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// flips notes when Ready turned over, in seconds since the start.
+// flips records each change of Ready with the time since the start.
 type flips struct {
 	mu    sync.Mutex
 	o     *Origin
@@ -33,7 +33,7 @@ func (f *flips) check(t *testing.T, want ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if d := cmp.Diff(want, f.seen); d != "" {
-		t.Errorf("turned over: -want +got:\n%s", d)
+		t.Errorf("state changes (-want +got):\n%s", d)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestRun(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { o.Run(ctx, time.Second, f.changed) })
 
-		at := func(d time.Duration) { // waits until then, in the bubble's time
+		at := func(d time.Duration) { // sleep until d after the start
 			time.Sleep(time.Until(f.began.Add(d)))
 			synctest.Wait()
 		}
@@ -55,21 +55,21 @@ func TestRun(t *testing.T) {
 		web.set(nil, response(200))
 		at(3500 * time.Millisecond)
 		f.check(t, "1.6s ready=true")
-		web.set(nil, response(503)) // 4 s, 5 s
+		web.set(nil, response(503)) // checks at 4 s and 5 s
 		at(5500 * time.Millisecond)
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503")
-		web.set(errRefused, nil) // 6 s: down as before, for another reason
+		web.set(errRefused, nil) // check at 6 s: still down, with a different reason
 		at(6500 * time.Millisecond)
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503")
 		if _, why := o.Ready(); why != "connect: connection refused" {
-			t.Errorf("why = %q", why)
+			t.Errorf("got reason %q, want connection refused", why)
 		}
-		web.set(nil, response(200)) // 6.6 s, 6.8 s: it is asked more often while it gives no answer
+		web.set(nil, response(200)) // checks at 6.6 s and 6.8 s, because an unreachable origin is checked more often
 		at(8500 * time.Millisecond)
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503", "6.8s ready=true")
 		stop()
 		wg.Wait()
-		o.NoteConnectFailure() // Run is over: changed is not called any more
+		o.NoteConnectFailure() // must not call changed after Run has returned
 		f.check(t, "1.6s ready=true", "5s ready=false GET /health: 503", "6.8s ready=true")
 	})
 }
@@ -84,7 +84,7 @@ func TestConnectFailureMarksOriginDown(t *testing.T) {
 		wg.Go(func() { o.Run(ctx, time.Second, f.changed) })
 		time.Sleep(2500 * time.Millisecond)
 		o.NoteConnectFailure()
-		synctest.Wait() // the check that this sets off is good, and those that fail behind it undo that
+		synctest.Wait() // this triggers a successful check, which the failures below cancel out
 		var requests sync.WaitGroup
 		for range 10 {
 			requests.Go(o.NoteConnectFailure)
@@ -143,7 +143,7 @@ func TestCanceledCheckDoesNotCount(t *testing.T) {
 		defer stop()
 		o.Probe(ctx)
 		if ready, why := o.Ready(); !ready {
-			t.Errorf("down, %q, because we stopped", why)
+			t.Errorf("a canceled check marked the origin down: %q", why)
 		}
 		o.Probe(t.Context())
 		if ready, why := o.Ready(); ready || why != "GET /: no answer within 1s" {

@@ -43,11 +43,12 @@ func newOrigin(t testing.TB, cfg OriginConfig) *Origin {
 	return o
 }
 
-// A fake is an origin in memory: whoever dials talks to answer, or gets err.
+// A fake is an in-memory origin. Dial returns err if it is set, or else a connection served by
+// answer.
 type fake struct {
 	mu     sync.Mutex
 	err    error
-	answer func(net.Conn) // closes the connection when it returns
+	answer func(net.Conn) // the connection is closed when it returns
 	dials  int
 }
 
@@ -74,7 +75,7 @@ func (f *fake) Dial(_ context.Context, _, _ string) (net.Conn, error) {
 	return client, nil
 }
 
-// dialled returns how many connections were asked for since the last call.
+// dialled returns the number of dials since the previous call.
 func (f *fake) dialled() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,8 +83,8 @@ func (f *fake) dialled() int {
 	return f.dials
 }
 
-// says answers any request with that text.
-func says(text string) func(net.Conn) {
+// respondWith returns a handler that responds to any request with text.
+func respondWith(text string) func(net.Conn) {
 	return func(c net.Conn) {
 		if _, err := http.ReadRequest(bufio.NewReader(c)); err != nil {
 			return
@@ -92,7 +93,7 @@ func says(text string) func(net.Conn) {
 	}
 }
 
-// closing is a connection that tells when it is closed.
+// closing is a connection that calls closed when it is closed.
 type closing struct {
 	net.Conn
 	closed func()
@@ -103,7 +104,7 @@ func (c closing) Close() error {
 	return c.Conn.Close()
 }
 
-// deaf is a connection whose other end has answered and closed, so that nothing can be written any more.
+// deaf is a connection whose peer has responded and closed, so writes fail.
 type deaf struct {
 	net.Conn
 	response io.Reader
@@ -115,11 +116,11 @@ func (d deaf) Read(b []byte) (int, error) { return d.response.Read(b) }
 func (deaf) Write([]byte) (int, error)    { return 0, syscall.EPIPE }
 func (deaf) Close() error                 { return nil }
 
-// silent reads and never answers.
+// silent reads the request and never responds.
 func silent(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 
 func response(status int) func(net.Conn) {
-	return says(fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 2\r\n\r\nok", status))
+	return respondWith(fmt.Sprintf("HTTP/1.1 %d X\r\nContent-Length: 2\r\n\r\nok", status))
 }
 
 func TestNewOriginRejectsInvalidConfig(t *testing.T) {
@@ -132,13 +133,13 @@ func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 		{"no URL", OriginConfig{}, "origin is missing"},
 		{"another scheme", OriginConfig{URL: mustURL(t, "fcgi://127.0.0.1:9000")}, "want http or https or h2c://host:port"},
 		{"no host", OriginConfig{URL: mustURL(t, "http://:80")}, "want http or https or h2c://host:port"},
-		{"a status page by TLS", OriginConfig{URL: ok, StatusURL: mustURL(t, "https://h/status")}, "want http://host:port"},
-		{"a password is not shown", OriginConfig{URL: mustURL(t, "ftp://u:secret@h")}, "u:xxxxx@h"},
-		{"a check that is no path", OriginConfig{URL: ok, Check: "health"}, `check "health"`},
-		{"a check elsewhere", OriginConfig{URL: ok, Check: "http://example.org/"}, "want a path"},
-		{"a check with a line end", OriginConfig{URL: ok, Check: "/a\r\nb"}, "want a path"},
-		{"a status page elsewhere", OriginConfig{URL: ok, StatusURL: mustURL(t, "/status")}, "status_url"},
-		{"less than no time", OriginConfig{URL: ok, Timeout: -1}, "must not be negative"},
+		{"HTTPS status page", OriginConfig{URL: ok, StatusURL: mustURL(t, "https://h/status")}, "want http://host:port"},
+		{"password is redacted", OriginConfig{URL: mustURL(t, "ftp://u:secret@h")}, "u:xxxxx@h"},
+		{"check without a leading slash", OriginConfig{URL: ok, Check: "health"}, `check "health"`},
+		{"check with a full URL", OriginConfig{URL: ok, Check: "http://example.org/"}, "want a path"},
+		{"check with a line break", OriginConfig{URL: ok, Check: "/a\r\nb"}, "want a path"},
+		{"status URL without a host", OriginConfig{URL: ok, StatusURL: mustURL(t, "/status")}, "status_url"},
+		{"negative timeout", OriginConfig{URL: ok, Timeout: -1}, "must not be negative"},
 	} {
 		if _, err := NewOrigin(c.cfg); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: error %v, want one with %q", c.name, err, c.want)
@@ -146,7 +147,7 @@ func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 	}
 }
 
-// paths answers each path with its text, and what it does not know with 404.
+// paths returns a handler that responds with the text for the path, or with 404.
 func paths(byPath map[string]string) func(net.Conn) {
 	return func(c net.Conn) {
 		r, err := http.ReadRequest(bufio.NewReader(c))
@@ -168,7 +169,7 @@ func TestBusy(t *testing.T) {
 			answer      func(net.Conn)
 			refuse      error
 			busy, total int
-			err         string // "": busy is known
+			err         string // empty if the counts are known
 		}{
 			{
 				name: "mod_status", busy: 3, total: 7,
@@ -176,17 +177,17 @@ func TestBusy(t *testing.T) {
 			},
 			{name: "gone", answer: paths(nil), err: "status page: GET /server-status?auto: 404, want 200"},
 			{name: "back", answer: paths(map[string]string{"/server-status?auto": "Scoreboard: W_"}), busy: 1, total: 2},
-			{name: "something else", answer: paths(map[string]string{"/server-status?auto": "<html>"}), err: "got HTML"},
+			{name: "HTML page", answer: paths(map[string]string{"/server-status?auto": "<html>"}), err: "got HTML"},
 			{name: "silence", answer: silent, err: "status page: GET /server-status?auto: no answer within 1s"},
 			{
 				name: "too long", err: "longer than 65536 bytes",
 				answer: paths(map[string]string{"/server-status?auto": "Scoreboard: " + strings.Repeat("W", maxStatusPageBytes)}),
 			},
 			{
-				name: "cut off", err: "closed before the answer was whole",
-				answer: says("HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\nScoreboard: W"),
+				name: "truncated", err: "closed before the answer was whole",
+				answer: respondWith("HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\nScoreboard: W"),
 			},
-			{name: "the origin itself is down, so that nobody asks", refuse: errRefused, err: "-"},
+			{name: "status page is skipped while the origin is down", refuse: errRefused, err: "-"},
 		} {
 			web.set(c.refuse, c.answer)
 			o.Probe(t.Context())
@@ -207,7 +208,7 @@ func TestBusy(t *testing.T) {
 	})
 }
 
-// TestRealSockets checks against a web server on loopback what a pipe cannot show.
+// TestRealSockets uses a web server on loopback for behavior that a pipe cannot show.
 func TestRealSockets(t *testing.T) {
 	var asked atomic.Pointer[http.Request]
 	var requests atomic.Int32
@@ -244,29 +245,29 @@ func TestRealSockets(t *testing.T) {
 		}
 	}
 	if ready, why := probe("//other.test/x"); ready || why != "GET //other.test/x: 418" {
-		t.Errorf("a path of two slashes: %v, %q, want it asked of the origin itself", ready, why)
+		t.Errorf("path with two leading slashes: got %v, %q; want it sent to the origin", ready, why)
 	}
 	r := asked.Load()
 	if r.Host != strings.TrimPrefix(web.URL, "http://") || r.UserAgent() != "backhand-check" || !r.Close ||
 		r.Header.Get("Accept-Encoding") != "" || r.URL.RawQuery != "x=1" || r.Method != http.MethodGet {
-		t.Errorf("the request: %s %s, host %s, %v", r.Method, r.URL, r.Host, r.Header)
+		t.Errorf("unexpected request: %s %s, host %s, %v", r.Method, r.URL, r.Host, r.Header)
 	}
 	withUser := mustURL(t, web.URL)
 	withUser.User = url.UserPassword("check", "secret")
 	newOrigin(t, OriginConfig{URL: withUser, Check: "/health"}).Probe(t.Context())
 	if user, password, _ := asked.Load().BasicAuth(); user != "check" || password != "secret" {
-		t.Errorf("asked as %q with %q, want what the URL names", user, password)
+		t.Errorf("got user %q, password %q; want those in the URL", user, password)
 	}
 	web.Close()
 	for _, path := range []string{"", "/health"} {
 		if ready, why := probe(path); ready || why != "connect: connection refused" {
-			t.Errorf("check %q of a port where nobody listens: %v, %q", path, ready, why)
+			t.Errorf("check %q on a closed port: got %v, %q; want connection refused", path, ready, why)
 		}
 	}
 }
 
-// web answers to /health, by TLS or by HTTP/2 without it.
-func web(t *testing.T, version int, secure bool) *httptest.Server {
+// startWebServer starts a server for /health that uses TLS if secure is set, or else h2c.
+func startWebServer(t *testing.T, version int, secure bool) *httptest.Server {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor != version || r.URL.Path != "/health" || r.UserAgent() != "backhand-check" {
 			w.WriteHeader(http.StatusTeapot)
@@ -285,7 +286,7 @@ func web(t *testing.T, version int, secure bool) *httptest.Server {
 }
 
 func TestCheckOverHTTPSAndH2C(t *testing.T) {
-	secure, h2c := web(t, 1, true), web(t, 2, false)
+	secure, h2c := startWebServer(t, 1, true), startWebServer(t, 2, false)
 	roots := secure.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
 	asH2C := strings.Replace(h2c.URL, "http://", "h2c://", 1)
 	for _, c := range []struct {
@@ -293,16 +294,16 @@ func TestCheckOverHTTPSAndH2C(t *testing.T) {
 		tls              *tls.Config
 		why              string
 	}{
-		{"TLS that is believed, connected to", secure.URL, "", &tls.Config{RootCAs: roots}, ""},
-		{"TLS that is believed, asked", secure.URL, "/health", &tls.Config{RootCAs: roots}, ""},
-		{"TLS that is believed, with another answer", secure.URL, "/other", &tls.Config{RootCAs: roots}, "GET /other: 418"},
-		{"TLS by an unknown authority", secure.URL, "", nil, "connect: TLS: x509: certificate signed by unknown authority"},
-		{"TLS with another name", secure.URL, "", &tls.Config{RootCAs: roots, ServerName: "www9"}, "connect: TLS: x509: certificate is valid for "},
+		{"trusted TLS, TCP check", secure.URL, "", &tls.Config{RootCAs: roots}, ""},
+		{"trusted TLS, HTTP check", secure.URL, "/health", &tls.Config{RootCAs: roots}, ""},
+		{"trusted TLS, error status", secure.URL, "/other", &tls.Config{RootCAs: roots}, "GET /other: 418"},
+		{"unknown CA", secure.URL, "", nil, "connect: TLS: x509: certificate signed by unknown authority"},
+		{"wrong server name", secure.URL, "", &tls.Config{RootCAs: roots, ServerName: "www9"}, "connect: TLS: x509: certificate is valid for "},
 		{"plain text where TLS is expected", strings.Replace(h2c.URL, "http:", "https:", 1), "", nil, "connect: "},
-		{"h2c, connected to", asH2C, "", nil, ""},
-		{"h2c, asked", asH2C, "/health", nil, ""},
-		{"h2c, with another answer", asH2C, "/other", nil, "GET /other: 418"},
-		{"h2c where TLS is spoken", strings.Replace(secure.URL, "https:", "h2c:", 1), "/health", nil, "GET /health: "},
+		{"h2c, TCP check", asH2C, "", nil, ""},
+		{"h2c, HTTP check", asH2C, "/health", nil, ""},
+		{"h2c, error status", asH2C, "/other", nil, "GET /other: 418"},
+		{"h2c to a TLS server", strings.Replace(secure.URL, "https:", "h2c:", 1), "/health", nil, "GET /health: "},
 	} {
 		o := newOrigin(t, OriginConfig{URL: mustURL(t, c.url), Check: c.check, TLS: c.tls, Timeout: 10 * time.Second})
 		o.Probe(t.Context())
@@ -327,18 +328,19 @@ func TestNoProxyFromTheEnvironment(t *testing.T) {
 }
 
 func TestRiseFallCounter(t *testing.T) {
-	// One letter a check: + good, - failed, ! a request could not connect; below it what the tally then says.
+	// In checks, + is a success, - a failure and ! a request that could not connect. In want, U and
+	// D are the state after each: up or down.
 	for _, c := range []struct{ name, checks, want string }{
 		{"one success suffices at the start", "+", "U"},
-		{"however late it comes", "---+", "DDDU"},
-		{"one failure is forgiven", "+-+-+", "UUUUU"},
-		{"two in a row are not", "+--", "UUD"},
+		{"even after initial failures", "---+", "DDDU"},
+		{"one failure is tolerated", "+-+-+", "UUUUU"},
+		{"two failures in a row mark it down", "+--", "UUD"},
 		{"back after two successes", "+--+-++", "UUDDDDU"},
-		{"a request that cannot connect counts at once", "+!", "UD"},
-		{"and then it takes two successes, too", "+!+-++", "UDDDDU"},
-		{"the one before the request does not count", "+--+!++", "UUDDDDU"},
-		{"nor does the failure before it", "+-!++-+", "UUDDUUU"},
-		{"at the start it changes nothing", "!-!+", "DDDU"},
+		{"a connect failure marks it down at once", "+!", "UD"},
+		{"recovery from a connect failure takes two successes", "+!+-++", "UDDDDU"},
+		{"a connect failure resets the success count", "+--+!++", "UUDDDDU"},
+		{"a connect failure resets the failure count", "+-!++-+", "UUDDUUU"},
+		{"a connect failure at the start changes nothing", "!-!+", "DDDU"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			ta := riseFallCounter{fall: 2, rise: 2}
@@ -352,7 +354,7 @@ func TestRiseFallCounter(t *testing.T) {
 					turned = ta.recordCheck(check == '+')
 				}
 				if turned != (was != ta.isUp) {
-					t.Errorf("after %q: turned = %v", got.String(), turned)
+					t.Errorf("after %q: reported a change = %v, which is wrong", got.String(), turned)
 				}
 				got.WriteByte(map[bool]byte{true: 'U', false: 'D'}[ta.isUp])
 			}
@@ -377,7 +379,7 @@ func TestCheckIgnoresFileDescriptorExhaustion(t *testing.T) {
 			o.Probe(t.Context())
 		}
 		if ready, why := o.Ready(); !ready {
-			t.Errorf("by the check %q it is down: %s", check, why)
+			t.Errorf("check %q: origin is down: %s", check, why)
 		}
 	}
 }

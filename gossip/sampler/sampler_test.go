@@ -18,21 +18,21 @@ import (
 
 var start = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
 
-// newHost returns a Host over fixtures, on a machine with so many CPUs.
+// newHost returns a Host that reads fixtures and has the given number of CPUs.
 func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 	t.Helper()
 	h := &Host{cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), syscalls: &hostSyscalls{
 		numCPU: func() int { return cpus }, loadAverage: func() (float64, bool) { return 0, false },
 	}}
-	point(t, h, filepath.Join("testdata/proc", proc))
+	setProcRoot(t, h, filepath.Join("testdata/proc", proc))
 	if err := h.takeFirstReading(); err != nil {
 		t.Fatal(err)
 	}
 	return h
 }
 
-// point lets a Host see another /proc: time has passed.
-func point(t *testing.T, h *Host, procRoot string) {
+// setProcRoot switches a Host to another /proc fixture, to simulate the passing of time.
+func setProcRoot(t *testing.T, h *Host, procRoot string) {
 	t.Helper()
 	var err error
 	if h.proc, err = procfs.NewFS(procRoot); err != nil {
@@ -55,7 +55,7 @@ func TestSampleFixtures(t *testing.T) {
 			4,
 		},
 		{
-			"a busy host: the group has half a CPU, the one above it 4 GiB of which 2 are left", "busy", "v2", 4,
+			"busy host, group with half a CPU, parent with 2 of 4 GiB free", "busy", "v2", 4,
 			node.Stats{
 				CPUs: 1, Load1: 7.31, CPUIdle: 3608400. / 3666000, Pressure: 0.625,
 				MemTotal: 4 * gib, MemAvailable: 1048576 << 10,
@@ -63,7 +63,7 @@ func TestSampleFixtures(t *testing.T) {
 			0.5,
 		},
 		{
-			"a container on a large machine, which hides its pressure", "container", "container", 8,
+			"container on a large machine without pressure data", "container", "container", 8,
 			node.Stats{CPUs: 2, Load1: 3.2, CPUIdle: 0.71, MemTotal: 2 * gib, MemAvailable: 5 * gib / 4},
 			1.5,
 		},
@@ -96,7 +96,7 @@ func TestIdleCoversTimeBetweenSamples(t *testing.T) {
 	h := newHost(t, "idle", "absent", 4)
 	sample := func(at time.Duration, proc string) float64 {
 		t.Helper()
-		point(t, h, "testdata/proc/"+proc)
+		setProcRoot(t, h, "testdata/proc/"+proc)
 		s, err := h.Sample(start.Add(at))
 		if err != nil {
 			t.Fatal(err)
@@ -108,19 +108,19 @@ func TestIdleCoversTimeBetweenSamples(t *testing.T) {
 		t.Errorf("first sample: idle %v since boot, want 0.985", sinceBoot)
 	}
 	if got := sample(10*time.Millisecond, "busy"); got != sinceBoot {
-		t.Errorf("after 10 ms: idle %v, want what it was, %v", got, sinceBoot)
+		t.Errorf("after 10 ms: got idle %v, want the previous value %v", got, sinceBoot)
 	}
 	if got := sample(10*time.Second, "busy"); got != 0.1 {
 		t.Errorf("after 10 s: idle %v, want 0.1", got)
 	}
 	if got := sample(11*time.Second, "busy"); got != 0.1 {
-		t.Errorf("counters stand still: idle %v, want what it was, 0.1", got)
+		t.Errorf("unchanged counters: got idle %v, want the previous value 0.1", got)
 	}
 	if got := sample(12*time.Second, "idle"); got != 0.1 {
-		t.Errorf("counters went backwards: idle %v, want what it was, 0.1", got)
+		t.Errorf("counters went backwards: got idle %v, want the previous value 0.1", got)
 	}
 	if got := sample(5*time.Second, "busy"); got != 0.1 {
-		t.Errorf("the clock went backwards: idle %v, want 0.1 by the counters", got)
+		t.Errorf("clock went backwards: got idle %v, want 0.1 from the counters", got)
 	}
 }
 
@@ -133,14 +133,14 @@ func TestNewHostReadsOnce(t *testing.T) {
 		t.Errorf("Capacity() = %v before the first Sample, want at most the quota, 1.5", got)
 	}
 	if _, err := NewHost("testdata/proc/absent", "testdata/cgroup/container"); err == nil {
-		t.Error("a proc file system that is not there: no error")
+		t.Error("missing proc directory: got no error")
 	}
 	if h, err := NewHost("testdata", "testdata/cgroup/container"); h == nil || err == nil {
-		t.Errorf("a folder that is no proc file system: %v, %v; want a host that does what it can, and an error", h, err)
+		t.Errorf("directory without proc files: got %v, %v; want both a Host and an error", h, err)
 	}
 }
 
-// copyProc copies a fixture, links too, to a folder where the test may spoil it.
+// copyProc copies a fixture, including symlinks, to a directory where the test can modify it.
 func copyProc(t *testing.T, name string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -153,7 +153,7 @@ func copyProc(t *testing.T, name string) string {
 func TestUnreadableFilesKeepLastValues(t *testing.T) {
 	for _, c := range []struct {
 		file, text, want string
-		keep             func(last, now *node.Stats) // takes over what the file is about
+		keep             func(last, now *node.Stats) // copies the values that come from the file
 	}{
 		{"loadavg", "", "load of this host", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
 		{"loadavg", "NaN 0.1 0.1 1/2 3", "invalid load average NaN", func(last, now *node.Stats) { now.Load1 = last.Load1 }},
@@ -172,7 +172,7 @@ func TestUnreadableFilesKeepLastValues(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, _ = whole.Sample(start)
-			point(t, whole, "testdata/proc/busy")
+			setProcRoot(t, whole, "testdata/proc/busy")
 			want, err := whole.Sample(start.Add(time.Second))
 			if err != nil {
 				t.Fatal(err)
@@ -182,19 +182,19 @@ func TestUnreadableFilesKeepLastValues(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, c.file), []byte(c.text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			point(t, h, dir)
+			setProcRoot(t, h, dir)
 			got, err := h.Sample(start.Add(time.Second))
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want one with %q", err, c.want)
 			}
 			if d := cmp.Diff(want, got); d != "" {
-				t.Errorf("not the last good one of this, and what is now of the rest: -want +got:\n%s", d)
+				t.Errorf("want the last good values for this file and current values for the rest (-want +got):\n%s", d)
 			}
 		})
 	}
 }
 
-// systemd's ProcSubset=pid and some containers leave nothing but the processes in /proc.
+// With systemd's ProcSubset=pid, and in some containers, /proc holds only the processes.
 func TestHostWithHiddenProcFiles(t *testing.T) {
 	dir := copyProc(t, "busy")
 	for _, file := range []string{"loadavg", "stat", "meminfo", "pressure/cpu"} {
@@ -207,14 +207,14 @@ func TestHostWithHiddenProcFiles(t *testing.T) {
 		want         node.Stats
 	}{
 		{"without limits", "absent", node.Stats{CPUs: 4, Load1: 1, CPUIdle: 0.75}},
-		{"memory as the control group has it", "container", node.Stats{
+		{"memory from the cgroup", "container", node.Stats{
 			CPUs: 2, Load1: 1, CPUIdle: 0.75, MemTotal: 2 * gib, MemAvailable: 5 * gib / 4,
 		}},
 	} {
 		h := &Host{cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), syscalls: &hostSyscalls{
 			numCPU: func() int { return 4 }, loadAverage: func() (float64, bool) { return 1, true },
 		}}
-		point(t, h, dir)
+		setProcRoot(t, h, dir)
 		err := h.takeFirstReading()
 		for _, what := range []string{"load", "CPU time", "memory"} {
 			if err == nil || !strings.Contains(err.Error(), what) {
@@ -233,7 +233,7 @@ func TestCPUHotplug(t *testing.T) {
 	h.syscalls.numCPU = func() int { return cpus }
 	for _, cpus = range []int{4, 8, 2} {
 		if s, err := h.Sample(start); s.CPUs != cpus || err != nil || h.Capacity() != float64(cpus) {
-			t.Errorf("of %d CPUs it knows %d, and %v", cpus, s.CPUs, h.Capacity())
+			t.Errorf("with %d CPUs: got CPUs %d, capacity %v", cpus, s.CPUs, h.Capacity())
 		}
 	}
 }
@@ -245,10 +245,10 @@ func TestOptionalProcFilesMayBeMissing(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := newHost(t, "idle", "absent", 4)
-		point(t, h, dir)
+		setProcRoot(t, h, dir)
 		s, err := h.Sample(start)
 		if err != nil || s.CPUs != 4 || s.Load1 != 7.31 {
-			t.Errorf("without %s: %+v, error %v, want the other figures and no error", file, s, err)
+			t.Errorf("without %s: got %+v, error %v; want the other metrics and no error", file, s, err)
 		}
 	}
 }
@@ -262,13 +262,13 @@ func TestIdleFractionStaysInRange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		share, _ := idleFraction(cpu(t, "before"), cpu(t, "after"))
 		if !(share >= 0 && share <= 1) {
-			t.Fatalf("idle = %v", share)
+			t.Fatalf("got idle %v, want 0 to 1", share)
 		}
 	})
 	for _, bad := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.MaxFloat64} {
 		share, _ := idleFraction(procfs.CPUStat{Idle: 1}, procfs.CPUStat{Idle: bad, User: bad})
 		if !(share >= 0 && share <= 1) {
-			t.Errorf("idle with %v = %v", bad, share)
+			t.Errorf("counter %v: got idle %v, want 0 to 1", bad, share)
 		}
 	}
 }
@@ -283,10 +283,10 @@ func TestIdleFraction(t *testing.T) {
 	}{
 		{"nothing happened", zero, zero, 0, false},
 		{"waiting for a disk is idle", zero, procfs.CPUStat{Iowait: 1, User: 1}, 0.5, true},
-		{"stolen time is not", zero, procfs.CPUStat{Idle: 1, Steal: 3}, 0.25, true},
-		{"a guest's time is the user's, once", zero, procfs.CPUStat{Idle: 1, User: 1, Guest: 1}, 0.5, true},
-		{"iowait alone falls", procfs.CPUStat{Iowait: 9}, procfs.CPUStat{Idle: 3, User: 1}, 0.75, true},
-		{"moved to a machine just started", procfs.CPUStat{Idle: 900, User: 900}, procfs.CPUStat{Idle: 9, User: 9}, 0, false},
+		{"steal time is not idle", zero, procfs.CPUStat{Idle: 1, Steal: 3}, 0.25, true},
+		{"guest time is not counted twice", zero, procfs.CPUStat{Idle: 1, User: 1, Guest: 1}, 0.5, true},
+		{"only iowait decreases", procfs.CPUStat{Iowait: 9}, procfs.CPUStat{Idle: 3, User: 1}, 0.75, true},
+		{"counters reset after a migration", procfs.CPUStat{Idle: 900, User: 900}, procfs.CPUStat{Idle: 9, User: 9}, 0, false},
 	} {
 		if got, ok := idleFraction(c.before, c.after); got != c.want || ok != c.ok {
 			t.Errorf("%s: idle = %v, %v, want %v, %v", c.name, got, ok, c.want, c.ok)
@@ -297,7 +297,7 @@ func TestIdleFraction(t *testing.T) {
 // TestRealHost samples the machine that runs the test.
 func TestRealHost(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(ProcRoot, "stat")); err != nil {
-		t.Skip("no Linux: ", err)
+		t.Skip("not Linux: ", err)
 	}
 	h, err := NewHost(ProcRoot, CgroupRoot)
 	if err != nil {
@@ -321,7 +321,7 @@ func TestRealHost(t *testing.T) {
 }
 
 func TestFixtureSymlinksResolve(t *testing.T) {
-	// A checkout without links would let the tests of control groups pass for the wrong reason.
+	// In a checkout without symlinks, the cgroup tests would pass for the wrong reason.
 	for _, name := range []string{"idle", "busy", "container", "128cpus"} {
 		if _, err := fs.ReadFile(os.DirFS("testdata/proc/"+name), "self/cgroup"); err != nil {
 			t.Error(err)

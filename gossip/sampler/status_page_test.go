@@ -11,7 +11,7 @@ func TestStatusFixtures(t *testing.T) {
 	for file, want := range map[string]workerCounts{
 		"mod_status.txt":   {busy: 4, total: 150},
 		"stub_status.txt":  {busy: 185},
-		"php-fpm.txt":      {busy: 5}, // 8 run now, and pm.max_children may be any number
+		"php-fpm.txt":      {busy: 5}, // 8 processes run, but pm.max_children is unknown
 		"php-fpm-full.txt": {busy: 5},
 		"php-fpm.json":     {busy: 5},
 	} {
@@ -31,33 +31,33 @@ func TestParseStatus(t *testing.T) {
 		want       workerCounts
 		err        string
 	}{
-		{name: "a scoreboard alone", page: "Scoreboard: _W.SIKG_", want: workerCounts{busy: 3, total: 8}},
+		{name: "only a scoreboard", page: "Scoreboard: _W.SIKG_", want: workerCounts{busy: 3, total: 8}},
 		{name: "no scoreboard", page: "BusyWorkers: 3\nIdleWorkers: 7\n", want: workerCounts{busy: 3, total: 10}},
 		{name: "Apache 1.3", page: "BusyServers: 3\nIdleServers: 7\nScoreboard: WWW_______..", want: workerCounts{busy: 3, total: 12}},
-		{name: "line ends of Windows", page: "BusyWorkers: 3\r\nIdleWorkers: 7\r\n", want: workerCounts{busy: 3, total: 10}},
-		{name: "nothing runs", page: "BusyWorkers: 0\nIdleWorkers: 0\n", want: workerCounts{}},
+		{name: "CRLF line endings", page: "BusyWorkers: 3\r\nIdleWorkers: 7\r\n", want: workerCounts{busy: 3, total: 10}},
+		{name: "no workers", page: "BusyWorkers: 0\nIdleWorkers: 0\n", want: workerCounts{}},
 		{
-			name: "Tengine, with a column more",
+			name: "Tengine with an extra column",
 			page: "Active connections: 1 \nserver accepts handled requests request_time\n 2 2 2 3\nReading: 0 Writing: 1 Waiting: 0 \n",
 			want: workerCounts{busy: 1},
 		},
-		{name: "JSON with figures in quotes", page: ` {"active processes":"2","total processes":3}`, want: workerCounts{busy: 2}},
-		{name: "php-fpm with a fixed number", page: "process manager:      static\nactive processes: 2\ntotal processes: 3", want: workerCounts{busy: 2, total: 3}},
-		{name: "the same in JSON", page: `{"process manager":"static","active processes":2,"total processes":3}`, want: workerCounts{busy: 2, total: 3}},
+		{name: "JSON with quoted numbers", page: ` {"active processes":"2","total processes":3}`, want: workerCounts{busy: 2}},
+		{name: "php-fpm static", page: "process manager:      static\nactive processes: 2\ntotal processes: 3", want: workerCounts{busy: 2, total: 3}},
+		{name: "php-fpm static as JSON", page: `{"process manager":"static","active processes":2,"total processes":3}`, want: workerCounts{busy: 2, total: 3}},
 		{name: "php-fpm on demand", page: "process manager:      ondemand\nactive processes: 1\ntotal processes: 1", want: workerCounts{busy: 1}},
-		{name: "workers that finish before they end", page: "BusyWorkers: 3\nGracefulWorkers: 2\nIdleWorkers: 7\n", want: workerCounts{busy: 5, total: 12}},
+		{name: "graceful workers count as busy", page: "BusyWorkers: 3\nGracefulWorkers: 2\nIdleWorkers: 7\n", want: workerCounts{busy: 5, total: 12}},
 		{name: "nothing", page: "", err: "unknown format"},
 		{name: "a page without ?auto", page: "<!DOCTYPE html><html>", err: "?auto"},
 		{name: "some other page", page: "Welcome: to nginx!", err: "unknown format"},
-		{name: "half of mod_status", page: "BusyWorkers: 3\n", err: "IdleWorkers is"},
-		{name: "less than nothing", page: "BusyWorkers: -3\nIdleWorkers: 4", err: "BusyWorkers is \"-3\""},
+		{name: "incomplete mod_status", page: "BusyWorkers: 3\n", err: "IdleWorkers is"},
+		{name: "negative count", page: "BusyWorkers: -3\nIdleWorkers: 4", err: "BusyWorkers is \"-3\""},
 		{name: "too many", page: "BusyWorkers: 1048577\nIdleWorkers: 4", err: "want a number from 0 to 1048576"},
-		{name: "no number", page: "active processes: lots\ntotal processes: 4", err: "active processes is \"lots\""},
-		{name: "stub_status cut off", page: "Active connections: 291 \nserver accepts", err: "stub_status without"},
-		{name: "stub_status with other words", page: "Active connections: 1\nReading: 1 Waiting: 2", err: "stub_status without"},
-		{name: "stub_status with no number", page: "Active connections: 1\nReading: 1 Writing: x", err: "Writing is"},
-		{name: "JSON cut off", page: `{"active processes":2,"total`, err: "php-fpm JSON"},
-		{name: "JSON of something else", page: `{"ok":true}`, err: "active processes is"},
+		{name: "not a number", page: "active processes: lots\ntotal processes: 4", err: "active processes is \"lots\""},
+		{name: "truncated stub_status", page: "Active connections: 291 \nserver accepts", err: "stub_status without"},
+		{name: "stub_status without Writing", page: "Active connections: 1\nReading: 1 Waiting: 2", err: "stub_status without"},
+		{name: "stub_status with an invalid number", page: "Active connections: 1\nReading: 1 Writing: x", err: "Writing is"},
+		{name: "truncated JSON", page: `{"active processes":2,"total`, err: "php-fpm JSON"},
+		{name: "unrelated JSON", page: `{"ok":true}`, err: "active processes is"},
 		{name: "JSON with a fraction", page: `{"active processes":2.5,"total processes":3}`, err: "active processes is"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -90,16 +90,16 @@ func FuzzParseStatus(f *testing.F) {
 	f.Add([]byte("Reading: 1\nActive connections: :"))
 	f.Fuzz(func(t *testing.T, page []byte) {
 		if len(page) > maxStatusPageBytes {
-			return // never read
+			return // longer pages are never parsed
 		}
 		w, err := parseStatus(page)
 		switch {
 		case err != nil && w != (workerCounts{}):
-			t.Errorf("figures %+v beside the error %v", w, err)
+			t.Errorf("got counts %+v with error %v, want zeros", w, err)
 		case w.busy < 0 || w.busy > 2*maxWorkers || w.total > 2*maxWorkers, w.total != 0 && w.busy > w.total:
 			t.Errorf("out of bounds: %+v", w)
 		case err != nil && len(err.Error()) > 500:
-			t.Errorf("an error of %d bytes", len(err.Error()))
+			t.Errorf("got an error of %d bytes, want at most 500", len(err.Error()))
 		}
 	})
 }

@@ -48,7 +48,7 @@ func BenchmarkAppendEncrypted(b *testing.B) {
 	for _, bc := range []struct {
 		name string
 		n    *node.Node
-	}{{"1 farm", sample("web")}, {"64 farms", fullHouse()}} {
+	}{{"1 farm", sample("web")}, {"64 farms", largestNode()}} {
 		b.Run(bc.name, func(b *testing.B) {
 			k := mustRing(b, "web", Enforce, keyOf(1))
 			var dst [][]byte
@@ -83,7 +83,7 @@ func BenchmarkParseSealed(b *testing.B) {
 	}
 }
 
-// BenchmarkEncrypt and BenchmarkDecrypt leave out what is written and read.
+// BenchmarkEncrypt and BenchmarkDecrypt exclude encoding and parsing.
 func BenchmarkEncrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {
@@ -115,21 +115,21 @@ func BenchmarkDecrypt(b *testing.B) {
 	}
 }
 
-// BenchmarkRefuse is what a datagram of a stranger costs.
+// BenchmarkRefuse measures the cost of rejecting an untrusted datagram.
 func BenchmarkRefuse(b *testing.B) {
 	k := mustRing(b, "web", Enforce, keyOf(1))
 	other := keyOf(9)
 	other.ID = 1
 	for name, datagram := range map[string][]byte{
-		"forged":   mustSeal(b, fullHouse(), mustRing(b, "web", Enforce, other))[0],
-		"unsealed": mustAppend(b, fullHouse())[0],
+		"forged":   mustSeal(b, largestNode(), mustRing(b, "web", Enforce, other))[0],
+		"unsealed": mustAppend(b, largestNode())[0],
 	} {
 		b.Run(name, func(b *testing.B) {
 			p, beat := NewParser(web), Beat{}
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := p.Parse(datagram, k, &beat); err == nil {
-					b.Fatal("it is taken")
+					b.Fatal("the datagram was accepted")
 				}
 			}
 		})

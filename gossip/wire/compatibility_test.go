@@ -12,7 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// TestParseToleratesInvalidValues: what a later version may say, or one with a mistake, costs that alone.
+// An invalid value, from a later version or a bug, affects only that value and not the rest of the
+// beat.
 func TestParseToleratesInvalidValues(t *testing.T) {
 	nan, inf := []byte{0x7f, 0xf8, 0, 0, 0, 0, 0, 1}, []byte{0x7f, 0xf0, 0, 0, 0, 0, 0, 0}
 	minus, two := []byte{0xbf, 0xf0, 0, 0, 0, 0, 0, 0}, []byte{0x40, 0, 0, 0, 0, 0, 0, 0}
@@ -29,38 +30,38 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 		bytes []byte
 		want  func(*node.Node)
 	}{
-		"state 0":                    {nodeAt + 40, []byte{0}, state(node.Draining)},
-		"state 4":                    {nodeAt + 40, []byte{4}, state(node.Draining)},
-		"state 255":                  {nodeAt + 40, []byte{255}, state(node.Draining)},
-		"interval of 99 ms":          {nodeAt + 36, []byte{0, 0, 0, 99}, interval(MinInterval)},
-		"interval of 60001 ms":       {nodeAt + 36, []byte{0, 0, 0xea, 0x61}, interval(MaxInterval)},
-		"versions from 0":            {nodeAt + 41, []byte{0}, same},
-		"versions from 2 to 1":       {nodeAt + 41, []byte{2}, func(n *node.Node) { n.VersionMin, n.VersionMax = 2, 2 }},
-		"flags that nobody knows":    {nodeAt + 43, []byte{0xc0}, same},
-		"no CPU":                     {nodeAt + 52, []byte{0, 0}, stats(func(s *node.Stats) { s.CPUs = 1 })},
-		"speed is no number":         {nodeAt + 54, nan, stats(func(s *node.Stats) { s.Speed = 0 })},
-		"load is infinite":           {nodeAt + 62, inf, stats(func(s *node.Stats) { s.Load1 = maxMetricValue })},
-		"load is negative":           {nodeAt + 62, minus, stats(func(s *node.Stats) { s.Load1 = 0 })},
-		"idle twice over":            {nodeAt + 70, two, stats(func(s *node.Stats) { s.CPUIdle = 1 })},
-		"more memory than there is":  {nodeAt + 94, []byte{0xff}, stats(func(s *node.Stats) { s.MemAvailable = s.MemTotal })},
-		"farm without a name":        {farmAt, []byte{0}, without},
-		"farm that ends too early":   {farmAt, []byte{250}, without},
-		"farm that is there twice":   {farmAt, []byte("\x03two"), without},
-		"farm flags of later":        {farmAt + 4, []byte{0xff}, same},
-		"rate is no number":          {figures, nan, first(func(s *node.Service) { s.Slots = 0 })},
-		"rate above 1e15":            {figures, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxMetricValue })},
-		"more workers than an int":   {countsAt, []byte{0x80, 0, 0, 0}, first(func(s *node.Service) { s.Workers = maxCount })},
-		"parts that nobody can hold": {body + 1, []byte{255}, same},
+		"state 0":                          {nodeAt + 40, []byte{0}, state(node.Draining)},
+		"state 4":                          {nodeAt + 40, []byte{4}, state(node.Draining)},
+		"state 255":                        {nodeAt + 40, []byte{255}, state(node.Draining)},
+		"interval of 99 ms":                {nodeAt + 36, []byte{0, 0, 0, 99}, interval(MinInterval)},
+		"interval of 60001 ms":             {nodeAt + 36, []byte{0, 0, 0xea, 0x61}, interval(MaxInterval)},
+		"versions from 0":                  {nodeAt + 41, []byte{0}, same},
+		"versions from 2 to 1":             {nodeAt + 41, []byte{2}, func(n *node.Node) { n.VersionMin, n.VersionMax = 2, 2 }},
+		"unknown node flags":               {nodeAt + 43, []byte{0xc0}, same},
+		"no CPU":                           {nodeAt + 52, []byte{0, 0}, stats(func(s *node.Stats) { s.CPUs = 1 })},
+		"speed is NaN":                     {nodeAt + 54, nan, stats(func(s *node.Stats) { s.Speed = 0 })},
+		"load is infinite":                 {nodeAt + 62, inf, stats(func(s *node.Stats) { s.Load1 = maxMetricValue })},
+		"load is negative":                 {nodeAt + 62, minus, stats(func(s *node.Stats) { s.Load1 = 0 })},
+		"idle above 1":                     {nodeAt + 70, two, stats(func(s *node.Stats) { s.CPUIdle = 1 })},
+		"available memory above the total": {nodeAt + 94, []byte{0xff}, stats(func(s *node.Stats) { s.MemAvailable = s.MemTotal })},
+		"farm without a name":              {farmAt, []byte{0}, without},
+		"truncated farm":                   {farmAt, []byte{250}, without},
+		"farm that is there twice":         {farmAt, []byte("\x03two"), without},
+		"unknown farm flags":               {farmAt + 4, []byte{0xff}, same},
+		"rate is NaN":                      {figures, nan, first(func(s *node.Service) { s.Slots = 0 })},
+		"rate above 1e15":                  {figures, []byte{0x7f, 0xe0}, first(func(s *node.Service) { s.Slots = maxMetricValue })},
+		"worker count overflows":           {countsAt, []byte{0x80, 0, 0, 0}, first(func(s *node.Service) { s.Workers = maxCount })},
+		"too many parts":                   {body + 1, []byte{255}, same},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := sample("web", "two")
-			n.Services[1].Pushed = statsOf(3, 1, 2) // which stay with their farm
+			n.Services[1].Pushed = statsOf(3, 1, 2) // these must stay with their farm
 			b := bytes.Clone(mustAppend(t, n)[0])
 			copy(b[tc.at:], tc.bytes)
 			want := *n
 			want.Services = slices.Clone(n.Services)
 			if tc.want(&want); name == "farm that is there twice" {
-				want.Services = []node.Service{n.Services[0]} // the first one of the name counts
+				want.Services = []node.Service{n.Services[0]} // the first farm with the name wins
 				want.Services[0].Farm = "two"
 			}
 			var beat Beat
@@ -71,13 +72,14 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 				t.Errorf("-want +got\n%s", diff)
 			}
 			if beat.Parts > MaxParts {
-				t.Errorf("%d parts", beat.Parts)
+				t.Errorf("got %d parts, want at most MaxParts", beat.Parts)
 			}
 		})
 	}
 }
 
-// TestParseTruncatesLongStrings: a zone that is cut could be another one, and so could a farm.
+// An overlong reason is truncated. An overlong zone or farm name is dropped, because truncating it
+// could produce another valid name.
 func TestParseTruncatesLongStrings(t *testing.T) {
 	services := []node.Service{{Farm: "a", Why: "w"}, {Farm: "b"}}
 	b := append(appendHeader(nil, web, 0), 1, 1)
@@ -107,19 +109,18 @@ func TestParseTruncatesLongStrings(t *testing.T) {
 	}
 }
 
-// TestBadExtensionDoesNotFailBeat: whatever stands where extensions do, the node and its farms are read, and the extensions
-// that are whole before it.
+// The node, its farms and the valid extensions are still parsed when a later extension is invalid.
 func TestBadExtensionDoesNotFailBeat(t *testing.T) {
-	n := holding(labelled(sample("web"), labelsOf(2, 3, 3)...), marksOf(1, 2))
+	n := withKeys(labelled(sample("web"), labelsOf(2, 3, 3)...), marksOf(1, 2))
 	whole := mustAppend(t, n)[0]
 	for name, more := range map[string][]byte{
-		"type without a length":    {9},
-		"cut short":                {9, 0, 4, 1, 2, 3},
-		"one of ours, cut short":   {extPushedStats, 0xff, 0xff, 0, 1},
-		"labels again":             appendLabels(nil, labelsOf(1, 5, 5)),
-		"keys again":               appendKeys(nil, marksOf(7)),
-		"statistics of other farm": {extPushedStats, 0, 2, 99, 99},
-		"many of no length":        make([]byte, 300),
+		"type without a length":         {9},
+		"truncated":                     {9, 0, 4, 1, 2, 3},
+		"truncated known extension":     {extPushedStats, 0xff, 0xff, 0, 1},
+		"repeated labels":               appendLabels(nil, labelsOf(1, 5, 5)),
+		"repeated keys":                 appendKeys(nil, marksOf(7)),
+		"statistics of an unknown farm": {extPushedStats, 0, 2, 99, 99},
+		"many empty extensions":         make([]byte, 300),
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat

@@ -19,8 +19,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// counted makes the nonces of a keyring 1, 2, 3...: only for bytes that shall be the same each time.
-func counted(k *Keyring) *Keyring {
+// withCountingNonces makes a keyring use the nonces 1, 2, 3 and so on, for reproducible output.
+func withCountingNonces(k *Keyring) *Keyring {
 	next := byte(0)
 	k.fillNonce = func(b []byte) {
 		next++
@@ -33,29 +33,29 @@ func counted(k *Keyring) *Keyring {
 func TestGoldenEncrypted(t *testing.T) {
 	for name, n := range map[string]*node.Node{
 		"sealed":            sample("web"),
-		"sealed-pure-front": holding(sample(), marksOf(1, 7)),
-		"sealed-sixty-four": holding(labelled(fullHouse(), mostLabels()...), mostMarks()),
+		"sealed-pure-front": withKeys(sample(), marksOf(1, 7)),
+		"sealed-sixty-four": withKeys(labelled(largestNode(), maxLabels()...), maxMarks()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".hex")
-			parts := mustSeal(t, n, counted(mustRing(t, "web", Enforce, keysOf(1, 7)...)))
+			parts := mustSeal(t, n, withCountingNonces(mustRing(t, "web", Enforce, keysOf(1, 7)...)))
 			if *update {
 				writeGolden(t, file, parts)
 			}
 			want := readGolden(t, file)
 			if diff := cmp.Diff(want, parts); diff != "" {
-				t.Errorf("the bytes of version 1 changed (see -update; say why in the commit):\n%s", diff)
+				t.Errorf("the version 1 encoding changed (if intended, run with -update and explain in the commit):\n%s", diff)
 			}
 			sent := *n
 			sent.Key = 7
-			if diff := cmp.Diff(sent, wholeOf(t, want, mustRing(t, "web", Enforce, keyOf(7))), byValue); diff != "" {
+			if diff := cmp.Diff(sent, parseAllWithKeys(t, want, mustRing(t, "web", Enforce, keyOf(7))), byValue); diff != "" {
 				t.Errorf("read back: -sent +got\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestEncryptionAsDocumented opens a beat by hand, as the package doc says how.
+// TestEncryptionAsDocumented decrypts a beat by hand, following the package documentation.
 func TestEncryptionAsDocumented(t *testing.T) {
 	plain := mustAppend(t, sample("web"))[0]
 	sealed := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0]
@@ -78,7 +78,7 @@ func TestEncryptionAsDocumented(t *testing.T) {
 		t.Errorf("%v; body %x, want %x", err, opened, plain[16:])
 	}
 	if len(sealed) != len(plain)+nonceSize+tagSize {
-		t.Errorf("%d bytes, %d if not sealed", len(sealed), len(plain))
+		t.Errorf("got %d bytes encrypted and %d plain, want a difference of nonce plus tag", len(sealed), len(plain))
 	}
 }
 
@@ -88,13 +88,13 @@ func TestEachPartHasANonceOfItsOwn(t *testing.T) {
 	var parts [][]byte
 	for range 20 {
 		var err error
-		if parts, err = Append(parts[:0], fullHouse(), web, k); err != nil {
+		if parts, err = Append(parts[:0], largestNode(), web, k); err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range parts {
 			nonce := string(b[headerSize:][:nonceSize])
 			if seen[nonce] {
-				t.Fatalf("nonce %x comes twice", nonce)
+				t.Fatalf("nonce %x was reused", nonce)
 			}
 			seen[nonce] = true
 		}
@@ -107,11 +107,11 @@ func TestEncryptionChangesNoLimit(t *testing.T) {
 		k := mustRing(t, "web", Enforce, keyOf(3))
 		plain, sealed := mustAppend(t, n), mustSeal(t, n, k)
 		if len(plain) != len(sealed) {
-			rt.Fatalf("%d parts sealed, %d not", len(sealed), len(plain))
+			rt.Fatalf("got %d parts encrypted and %d plain, want the same", len(sealed), len(plain))
 		}
-		want := whole(t, plain)
+		want := parseAll(t, plain)
 		want.Key = 3
-		if diff := cmp.Diff(want, wholeOf(t, sealed, k), byValue); diff != "" {
+		if diff := cmp.Diff(want, parseAllWithKeys(t, sealed, k), byValue); diff != "" {
 			rt.Fatalf("-plain +sealed\n%s", diff)
 		}
 	})
@@ -124,28 +124,28 @@ func TestBeatKeyModeMatrix(t *testing.T) {
 	sealedBy1, sealedBy2 := ring(Enforce, keyOf(1)), ring(Enforce, keyOf(2))
 	for name, tc := range map[string]struct {
 		sender, reader *Keyring
-		key            uint8 // that the beat is said to be sealed with
+		key            uint8 // expected Node.Key
 		want           error
 	}{
-		"without keys all is as ever":                             {nil, nil, 0, nil},
-		"who has no keys reads no sealed beat":                    {sealedBy1, nil, 0, ErrSeal},
-		"who has the key reads a sealed beat":                     {sealedBy1, ring(Enforce, keyOf(1)), 1, nil},
-		"in mode permissive, too":                                 {sealedBy1, ring(Permissive, keyOf(1)), 1, nil},
-		"in mode receive-only, too":                               {sealedBy1, ring(ReceiveOnly, keyOf(1)), 1, nil},
-		"mode receive-only takes beats that are not sealed":       {nil, ring(ReceiveOnly, keyOf(1)), 0, nil},
-		"mode permissive takes them, too":                         {nil, ring(Permissive, keyOf(1)), 0, nil},
-		"mode enforce does not":                                   {nil, ring(Enforce, keyOf(1)), 0, ErrUnsealed},
-		"a sender in mode receive-only does not seal":             {ring(ReceiveOnly, keyOf(1)), nil, 0, nil},
-		"so that mode enforce does not take it":                   {ring(ReceiveOnly, keyOf(1)), ring(Enforce, keyOf(1)), 0, ErrUnsealed},
-		"a sender in mode permissive does":                        {ring(Permissive, keyOf(1)), ring(Enforce, keyOf(1)), 1, nil},
-		"an old key opens as long as it is held":                  {sealedBy1, ring(Enforce, keysOf(1, 2)...), 1, nil},
-		"a new key opens before it seals":                         {sealedBy2, ring(Enforce, keyOf(1), receiveOnly(keyOf(2))), 2, nil},
-		"a key that is not held opens nothing":                    {sealedBy2, ring(Enforce, keysOf(1, 3)...), 0, ErrSeal},
-		"another secret of the same number opens nothing":         {sealedBy1, ring(Enforce, other), 0, ErrForged},
-		"nor where the right one is held under another number":    {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), 0, ErrForged},
-		"what strangers seal is refused in mode permissive, too":  {ring(Enforce, other), ring(Permissive, keyOf(1)), 0, ErrForged},
-		"and in mode receive-only":                                {ring(Enforce, other), ring(ReceiveOnly, keyOf(1)), 0, ErrForged},
-		"a key of another cluster, of the same secret and number": {sealedBy1, mustRing(t, "web2", Enforce, keyOf(1)), 0, ErrForged},
+		"no keys on either side":                        {nil, nil, 0, nil},
+		"reader without keys rejects an encrypted beat": {sealedBy1, nil, 0, ErrSeal},
+		"enforce accepts an encrypted beat":             {sealedBy1, ring(Enforce, keyOf(1)), 1, nil},
+		"permissive accepts an encrypted beat":          {sealedBy1, ring(Permissive, keyOf(1)), 1, nil},
+		"receive-only accepts an encrypted beat":        {sealedBy1, ring(ReceiveOnly, keyOf(1)), 1, nil},
+		"receive-only accepts an unencrypted beat":      {nil, ring(ReceiveOnly, keyOf(1)), 0, nil},
+		"permissive accepts an unencrypted beat":        {nil, ring(Permissive, keyOf(1)), 0, nil},
+		"enforce rejects an unencrypted beat":           {nil, ring(Enforce, keyOf(1)), 0, ErrUnsealed},
+		"receive-only sender does not encrypt":          {ring(ReceiveOnly, keyOf(1)), nil, 0, nil},
+		"enforce rejects a receive-only sender":         {ring(ReceiveOnly, keyOf(1)), ring(Enforce, keyOf(1)), 0, ErrUnsealed},
+		"permissive sender encrypts":                    {ring(Permissive, keyOf(1)), ring(Enforce, keyOf(1)), 1, nil},
+		"an old key still decrypts":                     {sealedBy1, ring(Enforce, keysOf(1, 2)...), 1, nil},
+		"a receive-only key decrypts":                   {sealedBy2, ring(Enforce, keyOf(1), receiveOnly(keyOf(2))), 2, nil},
+		"unknown key":                                   {sealedBy2, ring(Enforce, keysOf(1, 3)...), 0, ErrSeal},
+		"different secret with the same key number":     {sealedBy1, ring(Enforce, other), 0, ErrForged},
+		"right secret under a different key number":     {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), 0, ErrForged},
+		"permissive rejects a forged beat":              {ring(Enforce, other), ring(Permissive, keyOf(1)), 0, ErrForged},
+		"receive-only rejects a forged beat":            {ring(Enforce, other), ring(ReceiveOnly, keyOf(1)), 0, ErrForged},
+		"same key in another cluster":                   {sealedBy1, mustRing(t, "web2", Enforce, keyOf(1)), 0, ErrForged},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat
@@ -166,7 +166,7 @@ func TestAppendRejectsKeysOfAnotherCluster(t *testing.T) {
 	for _, mode := range []Mode{Permissive, Enforce} {
 		parts, err := Append(nil, sample("web"), web, mustRing(t, "web2", mode, keyOf(1)))
 		if err == nil || len(parts) != 0 || !strings.Contains(err.Error(), `"web2"`) {
-			t.Errorf("mode %v: %d parts, %v", mode, len(parts), err)
+			t.Errorf("mode %v: got %d parts, error %v; want an error that names the cluster", mode, len(parts), err)
 		}
 	}
 }
@@ -184,23 +184,23 @@ func TestTamperedEncryptedBeats(t *testing.T) {
 		change func([]byte) []byte
 		want   error
 	}{
-		"as it was":                             {set(0), nil},
-		"the key is said to be another one":     {set(keyOffset, 1), ErrForged},
-		"the key is said to be none":            {set(keyOffset, 0), ErrSeal},
-		"the key is said to be one not held":    {set(keyOffset, 3), ErrSeal},
-		"it is said not to be sealed":           {set(flagsOffset, 0), ErrUnsealed},
-		"a flag that nobody knows is set":       {set(flagsOffset, encryptedFlag|2), ErrForged},
-		"the cluster is another one":            {set(clusterOffset, web2[:]...), ErrCluster},
-		"the version is another one":            {set(versionOffset, 2), ErrVersion},
-		"the header is said to be shorter":      {set(lengthOffset, headerSize-1), ErrMalformed},
-		"the header is said to be longer":       {set(lengthOffset, headerSize+1), ErrForged},
-		"the header is said to be all there is": {set(lengthOffset, 255), ErrForged},
-		"the nonce is another one":              {set(headerSize, 0, 0, 0, 0, 0, 0, 0, 0), ErrForged},
-		"there is nothing behind the header":    {func(b []byte) []byte { return b[:headerSize] }, ErrForged},
-		"there are a nonce and half a tag":      {func(b []byte) []byte { return b[:headerSize+nonceSize+8] }, ErrForged},
-		"there are a nonce and a tag, no more":  {func(b []byte) []byte { return b[:headerSize+nonceSize+tagSize] }, ErrForged},
-		"there is something behind the tag":     {func(b []byte) []byte { return append(b, 0) }, ErrForged},
-		"the header is longer than it was": {
+		"unmodified":              {set(0), nil},
+		"different key number":    {set(keyOffset, 1), ErrForged},
+		"key number 0":            {set(keyOffset, 0), ErrSeal},
+		"unknown key number":      {set(keyOffset, 3), ErrSeal},
+		"encrypted flag cleared":  {set(flagsOffset, 0), ErrUnsealed},
+		"extra flag set":          {set(flagsOffset, encryptedFlag|2), ErrForged},
+		"different cluster":       {set(clusterOffset, web2[:]...), ErrCluster},
+		"different version":       {set(versionOffset, 2), ErrVersion},
+		"header length too small": {set(lengthOffset, headerSize-1), ErrMalformed},
+		"header length too large": {set(lengthOffset, headerSize+1), ErrForged},
+		"header length 255":       {set(lengthOffset, 255), ErrForged},
+		"different nonce":         {set(headerSize, 0, 0, 0, 0, 0, 0, 0, 0), ErrForged},
+		"header only":             {func(b []byte) []byte { return b[:headerSize] }, ErrForged},
+		"nonce and half a tag":    {func(b []byte) []byte { return b[:headerSize+nonceSize+8] }, ErrForged},
+		"only nonce and tag":      {func(b []byte) []byte { return b[:headerSize+nonceSize+tagSize] }, ErrForged},
+		"trailing byte":           {func(b []byte) []byte { return append(b, 0) }, ErrForged},
+		"byte inserted after the header": {
 			func(b []byte) []byte {
 				return append(b[:headerSize:headerSize], append([]byte{0}, b[headerSize:]...)...)
 			}, ErrForged,
@@ -213,34 +213,34 @@ func TestTamperedEncryptedBeats(t *testing.T) {
 				t.Errorf("%v, want %v", err, tc.want)
 			}
 			if tc.want != nil && len(p.interned) != 0 {
-				t.Errorf("%d names of a beat that is refused are remembered", len(p.interned))
+				t.Errorf("%d names from a rejected beat were interned", len(p.interned))
 			}
 		})
 	}
 }
 
-// TestReplayInAnotherCluster: two clusters have the same key file, and somebody takes a beat of one to the other.
+// Two clusters share a key file, and an attacker replays a beat from one in the other.
 func TestReplayInAnotherCluster(t *testing.T) {
 	b := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(1)))[0]
 	there := HashCluster("shop")
 	keys := mustRing(t, "shop", Enforce, keyOf(1))
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrCluster) {
-		t.Errorf("as it is: %v, want %v", err, ErrCluster)
+		t.Errorf("unmodified: got %v, want %v", err, ErrCluster)
 	}
 	copy(b[clusterOffset:], there[:])
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
-		t.Errorf("with the other's hash: %v, want %v", err, ErrForged)
+		t.Errorf("with the other cluster's hash: got %v, want %v", err, ErrForged)
 	}
-	// Even if the names had the same hash, the name itself is authenticated, and not only in what the key is made of.
+	// Even if the cluster hashes and derived keys were equal, the name itself is authenticated.
 	keys.keys[0].beatCipher = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
 	copy(b[clusterOffset:], web[:])
 	if err := NewParser(web).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
-		t.Errorf("with the other's hash and key: %v, want %v", err, ErrForged)
+		t.Errorf("with the same hash and derived key: got %v, want %v", err, ErrForged)
 	}
 }
 
 func TestLongerFutureHeader(t *testing.T) {
-	// A later version of the agent may write a longer header. It is authenticated as it stands there.
+	// A later version may write a longer header. All of it is authenticated.
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	plain := mustAppend(t, sample("web"))[0]
 	header := append(appendHeader(nil, web, 1), 1, 2, 3)
@@ -249,18 +249,18 @@ func TestLongerFutureHeader(t *testing.T) {
 	b := k.keys[0].beatCipher.Seal(append(bytes.Clone(header), nonce...), nonce, plain[headerSize:], append(bytes.Clone(header), "web"...))
 	var beat Beat
 	if err := NewParser(web).Parse(b, k, &beat); err != nil || beat.Node.Name != "www1" || beat.Node.Key != 1 {
-		t.Errorf("%v; %q, key %d", err, beat.Node.Name, beat.Node.Key)
+		t.Errorf("got error %v, name %q, key %d; want nil, www1, 1", err, beat.Node.Name, beat.Node.Key)
 	}
 	b[headerSize+1]++
 	if err := NewParser(web).Parse(b, k, &beat); !errors.Is(err, ErrForged) {
-		t.Errorf("a changed byte that is new in the header: %v, want %v", err, ErrForged)
+		t.Errorf("after changing an added header byte: got %v, want %v", err, ErrForged)
 	}
 }
 
-// TestAnyChangedByteIsRejected tries each byte of a beat, and cuts it at each.
+// TestAnyChangedByteIsRejected flips every bit of a beat and truncates it at every byte.
 func TestAnyChangedByteIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	p, b := NewParser(web), mustSeal(t, fullHouse(), k)[0]
+	p, b := NewParser(web), mustSeal(t, largestNode(), k)[0]
 	if err := p.Parse(b, k, new(Beat)); err != nil {
 		t.Fatal(err)
 	}
@@ -268,12 +268,12 @@ func TestAnyChangedByteIsRejected(t *testing.T) {
 		for bit := range 8 {
 			b[i] ^= 1 << bit
 			if err := p.Parse(b, k, new(Beat)); reason(err) == nil {
-				t.Fatalf("bit %d of byte %d of %d is another: %v", bit, i, len(b), err)
+				t.Fatalf("flipped bit %d of byte %d of %d: got %v, want a rejection", bit, i, len(b), err)
 			}
 			b[i] ^= 1 << bit
 		}
 		if err := p.Parse(b[:i], k, new(Beat)); reason(err) == nil {
-			t.Fatalf("cut at byte %d of %d: %v", i, len(b), err)
+			t.Fatalf("truncated at byte %d of %d: got %v, want a rejection", i, len(b), err)
 		}
 	}
 }
@@ -294,20 +294,20 @@ func TestAnyTamperingIsRejected(t *testing.T) {
 			for range rapid.IntRange(1, 9).Draw(rt, "bits") {
 				changed[rapid.IntRange(0, len(b)-1).Draw(rt, "byte")] ^= 1 << rapid.IntRange(0, 7).Draw(rt, "bit")
 			}
-		case "spliced": // the front of one beat, the rest of another
+		case "spliced": // the start of one beat and the rest of another
 			at := rapid.IntRange(headerSize, min(len(b), len(others[0]))).Draw(rt, "at")
 			changed = append(changed[:at], others[0][at:]...)
 		}
 		if slices.ContainsFunc(append(parts, others...), func(b []byte) bool { return bytes.Equal(b, changed) }) {
-			return // two flips of one bit; the headers of the two beats are the same
+			return // the change reproduced a valid datagram
 		}
 		if err := p.Parse(changed, k, new(Beat)); reason(err) == nil {
-			rt.Fatalf("%x, once %x: %v", changed, b, err)
+			rt.Fatalf("%x (originally %x): got %v, want a rejection", changed, b, err)
 		}
 	})
 }
 
-// counting counts how often a key is tried.
+// counting is a cipher that counts its Open calls.
 type counting struct {
 	cipher.AEAD
 	opened *int
@@ -318,8 +318,8 @@ func (c counting) Open(dst, nonce, ciphertext, additionalData []byte) ([]byte, e
 	return c.AEAD.Open(dst, nonce, ciphertext, additionalData)
 }
 
-// count makes a keyring of 16 keys count the tries of them all.
-func count(t *testing.T, mode Mode, opened *int) *Keyring {
+// countingRing returns a keyring with 16 keys that counts all decryption attempts in opened.
+func countingRing(t *testing.T, mode Mode, opened *int) *Keyring {
 	var keys []Key
 	for id := range uint8(node.MaxKeys) {
 		keys = append(keys, keyOf(id+1))
@@ -338,28 +338,28 @@ func TestOneKeyIsTriedAtMost(t *testing.T) {
 		b    []byte
 		want int
 	}{
-		"a good beat":                        {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(9)))[0], 1},
-		"a forged one":                       {forged, 1},
-		"one by a key that is not held":      {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0], 0},
-		"one that is not sealed":             {mustAppend(t, sample("web"))[0], 0},
-		"one of another cluster":             {forgedHeader(forged, clusterOffset), 0},
-		"one of another version":             {forgedHeader(forged, versionOffset), 0},
-		"one with a header longer than it":   {forgedHeader(forged[:100], lengthOffset), 0},
-		"one too short to have been sealed":  {forged[:headerSize+nonceSize+tagSize-1], 0},
-		"one that is too long for a beat":    {append(bytes.Clone(forged), make([]byte, MaxDatagram)...), 0},
-		"something that is no beat whatever": {forgedHeader(forged, 0), 0},
+		"valid":                           {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(9)))[0], 1},
+		"forged":                          {forged, 1},
+		"unknown key":                     {mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(200)))[0], 0},
+		"unencrypted":                     {mustAppend(t, sample("web"))[0], 0},
+		"another cluster":                 {forgedHeader(forged, clusterOffset), 0},
+		"another version":                 {forgedHeader(forged, versionOffset), 0},
+		"header longer than the datagram": {forgedHeader(forged[:100], lengthOffset), 0},
+		"too short for nonce and tag":     {forged[:headerSize+nonceSize+tagSize-1], 0},
+		"too long":                        {append(bytes.Clone(forged), make([]byte, MaxDatagram)...), 0},
+		"not a beat":                      {forgedHeader(forged, 0), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			opened := 0
-			err := NewParser(web).Parse(tc.b, count(t, Enforce, &opened), new(Beat))
+			err := NewParser(web).Parse(tc.b, countingRing(t, Enforce, &opened), new(Beat))
 			if opened != tc.want {
-				t.Errorf("%d keys are tried, want %d (%v)", opened, tc.want, err)
+				t.Errorf("tried %d keys, want %d (%v)", opened, tc.want, err)
 			}
 		})
 	}
 }
 
-// forgedHeader returns the datagram with another byte there.
+// forgedHeader returns a copy of the datagram with the byte at the given offset inverted.
 func forgedHeader(b []byte, at int) []byte {
 	b = bytes.Clone(b)
 	b[at] ^= 0xff
@@ -375,19 +375,19 @@ func TestRejectedBodyIsNotParsed(t *testing.T) {
 	}
 	p := NewParser(web)
 	if err := p.Parse(cut, k, new(Beat)); !errors.Is(err, ErrUnsealed) {
-		t.Errorf("%v, want %v before the body is read", err, ErrUnsealed)
+		t.Errorf("got %v, want %v before the body is parsed", err, ErrUnsealed)
 	}
 	if len(p.interned) != 0 {
-		t.Errorf("%d names of a body that is refused are remembered", len(p.interned))
+		t.Errorf("%d names from a rejected body were interned", len(p.interned))
 	}
 }
 
 func TestDecryptedBodyIsValidated(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	for name, body := range map[string][]byte{
-		"none":                nil,
-		"part 2 of 1":         {2, 1, 0, 0, 0},
-		"one of a plain beat": mustAppend(t, sample("web"))[0][headerSize:][:100],
+		"none":           nil,
+		"part 2 of 1":    {2, 1, 0, 0, 0},
+		"truncated body": mustAppend(t, sample("web"))[0][headerSize:][:100],
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := NewParser(web).Parse(sealBody(k, body), k, new(Beat)); !errors.Is(err, ErrMalformed) {
@@ -397,7 +397,7 @@ func TestDecryptedBodyIsValidated(t *testing.T) {
 	}
 }
 
-// sealBody returns a beat with any body.
+// sealBody returns an encrypted beat with an arbitrary body.
 func sealBody(k *Keyring, body []byte) []byte {
 	b := make([]byte, headerSize+nonceSize, len(body)+bufferSize)
 	appendHeader(b[:0], k.clusterHash, k.Sealing())
@@ -406,7 +406,7 @@ func sealBody(k *Keyring, body []byte) []byte {
 
 func TestParseDoesNotModifyInput(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
-	n := holding(labelled(sample("web"), mostLabels()...), marksOf(1, 2))
+	n := withKeys(labelled(sample("web"), maxLabels()...), marksOf(1, 2))
 	b := mustSeal(t, n, k)[0]
 	before := bytes.Clone(b)
 	p := NewParser(web)
@@ -415,10 +415,10 @@ func TestParseDoesNotModifyInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(b, before) {
-		t.Error("the datagram is another one now")
+		t.Error("Parse modified the datagram")
 	}
-	// And the beat keeps no reference to the memory of the parser.
-	if err := p.Parse(mustSeal(t, fullHouse(), k)[0], k, new(Beat)); err != nil {
+	// The beat must not refer to the parser's memory either.
+	if err := p.Parse(mustSeal(t, largestNode(), k)[0], k, new(Beat)); err != nil {
 		t.Fatal(err)
 	}
 	want := *n
@@ -430,7 +430,7 @@ func TestParseDoesNotModifyInput(t *testing.T) {
 
 func TestEncryptedBeatsAllocateNothing(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 2)...)
-	n := holding(labelled(fullHouse(), mostLabels()...), k.Held())
+	n := withKeys(labelled(largestNode(), maxLabels()...), k.Held())
 	parts := mustSeal(t, n, k)
 	p, beat := NewParser(web), Beat{}
 	for name, f := range map[string]func() error{
@@ -457,7 +457,7 @@ func TestEncryptedBeatsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestRejectingAllocatesNothing: nor shall it cost more to be shot at.
+// A flood of invalid datagrams must not cause allocations.
 func TestRejectingAllocatesNothing(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	other := keyOf(9)
@@ -471,7 +471,7 @@ func TestRejectingAllocatesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			if got := testing.AllocsPerRun(100, func() {
 				if err := p.Parse(b, k, &beat); err == nil {
-					t.Fatal("it is taken")
+					t.Fatal("the datagram was accepted")
 				}
 			}); got != 0 {
 				t.Errorf("%v allocations, want 0", got)

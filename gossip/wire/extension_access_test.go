@@ -8,7 +8,7 @@ import (
 )
 
 func TestAccessDigestsFitIntoAnyBeat(t *testing.T) {
-	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": fullHouse()} {
+	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": largestNode()} {
 		for i := range node.MaxAccessDigests + 1 {
 			n.Access = append(n.Access, node.AccessDigest{Farm: uint32(i) << 24, Rules: uint16(i)})
 		}

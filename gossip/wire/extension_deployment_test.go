@@ -8,7 +8,7 @@ import (
 )
 
 func TestDeploymentFitsIntoAnyBeat(t *testing.T) {
-	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": fullHouse()} {
+	for name, n := range map[string]*node.Node{"ordinary": sample("web"), "full": largestNode()} {
 		n.Deploys, n.Deployment = true, bytes.Repeat([]byte{7}, maxDeploymentSize)
 		keys := mustRing(t, "web", Enforce, keyOf(1))
 		var got []byte

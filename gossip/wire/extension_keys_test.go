@@ -9,7 +9,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// marksOf returns the marks of keys with these numbers.
+// marksOf returns fingerprints for the given key numbers.
 func marksOf(ids ...uint8) (marks []node.KeyMark) {
 	for _, id := range ids {
 		marks = append(marks, node.KeyMark{ID: id, Mark: 0x01020300 + uint32(id)})
@@ -17,17 +17,17 @@ func marksOf(ids ...uint8) (marks []node.KeyMark) {
 	return marks
 }
 
-func mostMarks() []node.KeyMark {
+func maxMarks() []node.KeyMark {
 	return marksOf(1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 255)
 }
 
-func holding(n *node.Node, marks []node.KeyMark) *node.Node {
+func withKeys(n *node.Node, marks []node.KeyMark) *node.Node {
 	n.Keys = marks
 	return n
 }
 
 func TestKeysAreInTheFirstPartOnly(t *testing.T) {
-	n := holding(labelled(fullHouse(), mostLabels()...), mostMarks())
+	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
 	parts := mustAppend(t, n)
 	p := NewParser(web)
 	for i, b := range parts {
@@ -51,7 +51,7 @@ func TestKeysAreInTheFirstPartOnly(t *testing.T) {
 func TestParseResetsKeys(t *testing.T) {
 	p, beat := NewParser(web), Beat{}
 	for _, marks := range [][]node.KeyMark{marksOf(1, 2, 3), marksOf(9), nil, marksOf(4, 5)} {
-		if err := p.Parse(mustAppend(t, holding(sample("web"), marks))[0], nil, &beat); err != nil {
+		if err := p.Parse(mustAppend(t, withKeys(sample("web"), marks))[0], nil, &beat); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(beat.Node.Keys, marks) {
@@ -60,13 +60,13 @@ func TestParseResetsKeys(t *testing.T) {
 	}
 }
 
-// TestKeysOutOfBoundsAreLeftOut of what is read: they cost neither the others nor the beat.
+// Invalid entries are skipped. The other entries and the beat are still parsed.
 func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
-	// Append would refuse to write most of these.
+	// Append would reject most of these.
 	extension := func(ids ...uint8) []byte { return appendKeys(nil, marksOf(ids...)) }
 	rest := func(n int) []byte { return []byte{extKeys, 0, byte(n)} }
 	first := mustAppend(t, sample("web"))[0]
-	two := fullHouse()
+	two := largestNode()
 	two.Services = two.Services[:4]
 	later := mustAppend(t, two)[1]
 	upTo := func(n uint8) (ids []uint8) {
@@ -79,23 +79,23 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 		part, more []byte
 		want       []node.KeyMark
 	}{
-		"as it should be":             {first, extension(1, 2, 255), marksOf(1, 2, 255)},
-		"an empty list":               {first, rest(0), nil},
-		"beside labels":               {first, append(appendLabels(nil, labelsOf(1, 4, 4)), extension(1)...), marksOf(1)},
-		"before labels":               {first, append(extension(1), appendLabels(nil, labelsOf(1, 4, 4))...), marksOf(1)},
-		"in a later part":             {later, extension(1), nil},
-		"an empty list in such a one": {later, rest(0), nil},
-		"two lists":                   {first, append(extension(1), extension(2)...), marksOf(1)},
-		"an empty list and another":   {first, append(rest(0), extension(2)...), nil},
-		"number 0":                    {first, extension(0), nil},
-		"a number twice":              {first, extension(1, 1), marksOf(1)},
-		"numbers out of order":        {first, extension(2, 1), marksOf(2)},
-		"17 keys":                     {first, extension(upTo(17)...), marksOf(upTo(16)...)},
-		"a mark cut short":            {first, append(rest(4), 1, 2, 3, 4), nil},
-		"a number without a mark":     {first, append(rest(6), 1, 2, 3, 4, 5, 2), []node.KeyMark{{ID: 1, Mark: 0x02030405}}},
-		"a list longer than the beat": {first, append(rest(10), 1, 2, 3, 4, 5), nil},
-		"a list shorter than it says": {first, append(extension(1), 0), marksOf(1)},
-		"150 keys":                    {first, extension(upTo(150)...), marksOf(upTo(16)...)},
+		"valid":                          {first, extension(1, 2, 255), marksOf(1, 2, 255)},
+		"an empty list":                  {first, rest(0), nil},
+		"after labels":                   {first, append(appendLabels(nil, labelsOf(1, 4, 4)), extension(1)...), marksOf(1)},
+		"before labels":                  {first, append(extension(1), appendLabels(nil, labelsOf(1, 4, 4))...), marksOf(1)},
+		"in a later part":                {later, extension(1), nil},
+		"empty list in a later part":     {later, rest(0), nil},
+		"two lists":                      {first, append(extension(1), extension(2)...), marksOf(1)},
+		"empty list followed by another": {first, append(rest(0), extension(2)...), nil},
+		"number 0":                       {first, extension(0), nil},
+		"duplicate number":               {first, extension(1, 1), marksOf(1)},
+		"numbers out of order":           {first, extension(2, 1), marksOf(2)},
+		"17 keys":                        {first, extension(upTo(17)...), marksOf(upTo(16)...)},
+		"truncated fingerprint":          {first, append(rest(4), 1, 2, 3, 4), nil},
+		"number without a fingerprint":   {first, append(rest(6), 1, 2, 3, 4, 5, 2), []node.KeyMark{{ID: 1, Mark: 0x02030405}}},
+		"a list longer than the beat":    {first, append(rest(10), 1, 2, 3, 4, 5), nil},
+		"trailing byte":                  {first, append(extension(1), 0), marksOf(1)},
+		"150 keys":                       {first, extension(upTo(150)...), marksOf(upTo(16)...)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := append(slices.Clone(tc.part), tc.more...)
@@ -104,7 +104,7 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !slices.Equal(beat.Node.Keys, tc.want) || len(beat.Node.Services) == 0 {
-				t.Errorf("%d farms, %v, want %v", len(beat.Node.Services), beat.Node.Keys, tc.want)
+				t.Errorf("got %d farms and keys %v, want farms and keys %v", len(beat.Node.Services), beat.Node.Keys, tc.want)
 			}
 		})
 	}
@@ -112,28 +112,28 @@ func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
 
 func TestAppendRejectsInvalidKeyList(t *testing.T) {
 	for name, marks := range map[string][]node.KeyMark{
-		"17 keys":              append(mostMarks(), node.KeyMark{ID: 16}),
+		"17 keys":              append(maxMarks(), node.KeyMark{ID: 16}),
 		"number 0":             marksOf(0, 1),
 		"numbers out of order": marksOf(2, 1),
-		"a number twice":       marksOf(1, 1),
+		"duplicate number":     marksOf(1, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if parts, err := Append(nil, holding(sample("web"), marks), web, nil); err == nil || parts != nil {
-				t.Errorf("%d parts, %v", len(parts), err)
+			if parts, err := Append(nil, withKeys(sample("web"), marks), web, nil); err == nil || parts != nil {
+				t.Errorf("got %d parts, error %v; want only an error", len(parts), err)
 			}
 		})
 	}
 }
 
-// TestTheFirstPartHoldsAllExtensions also where there is no room for a farm beside them any more.
+// The extensions go in the first part even if that leaves no room for a farm.
 func TestTheFirstPartHoldsAllExtensions(t *testing.T) {
-	n := holding(labelled(fullHouse(), mostLabels()...), mostMarks())
+	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
 	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
 		parts := mustSeal(t, n, keys)
 		if len(parts) > MaxParts {
 			t.Errorf("%d parts, want at most %d", len(parts), MaxParts)
 		}
-		got := wholeOf(t, parts, keys)
+		got := parseAllWithKeys(t, parts, keys)
 		want := *n
 		want.Key = keys.Sealing()
 		if diff := cmp.Diff(want, got, byValue); diff != "" {

@@ -16,7 +16,8 @@ func labelled(n *node.Node, labels ...node.Label) *node.Node {
 	return n
 }
 
-// labelsOf returns labels with keys and values of so many bytes; keys of two or more are in order.
+// labelsOf returns n labels with keys and values of the given lengths. The keys are sorted and need
+// at least two bytes.
 func labelsOf(n, key, value int) []node.Label {
 	var out []node.Label
 	for i := range n {
@@ -26,11 +27,11 @@ func labelsOf(n, key, value int) []node.Label {
 	return out
 }
 
-// mostLabels returns as many labels, with as many bytes, as a node may have.
-func mostLabels() []node.Label { return labelsOf(node.MaxLabels, 15, 15) }
+// maxLabels returns the largest label list that a node can have.
+func maxLabels() []node.Label { return labelsOf(node.MaxLabels, 15, 15) }
 
 func TestLabelsAreInTheFirstPartOnly(t *testing.T) {
-	n := labelled(fullHouse(), mostLabels()...)
+	n := labelled(largestNode(), maxLabels()...)
 	parts := mustAppend(t, n)
 	p := NewParser(web)
 	for i, b := range parts {
@@ -63,13 +64,13 @@ func TestParseResetsLabels(t *testing.T) {
 	}
 }
 
-// TestLabelsOutOfBoundsAreLeftOut of what is read: they cost neither the others nor the beat.
+// Invalid labels are skipped. The other labels and the beat are still parsed.
 func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
-	// Append would refuse to write most of these.
+	// Append would reject most of these.
 	extension := func(labels ...node.Label) []byte { return appendLabels(nil, labels) }
 	one := sample("web")
-	two := append(slices.Clone(fullHouse().Services[:3]), fullHouse().Services[60:63]...)
-	later := fullHouse()
+	two := append(slices.Clone(largestNode().Services[:3]), largestNode().Services[60:63]...)
+	later := largestNode()
 	later.Services = two
 	a, b := node.Label{Key: "a", Value: "1"}, node.Label{Key: "b"}
 	long := strings.Repeat("x", 33)
@@ -79,29 +80,29 @@ func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
 		more []byte
 		want []node.Label
 	}{
-		"as it should be":             {mustAppend(t, one)[0], extension(a, b), []node.Label{a, b}},
-		"an empty list":               {mustAppend(t, one)[0], rest(0), nil},
-		"in a later part":             {mustAppend(t, later)[1], extension(a), nil},
-		"an empty list in such a one": {mustAppend(t, later)[1], rest(0), nil},
-		"two lists":                   {mustAppend(t, one)[0], append(extension(a), extension(b)...), []node.Label{a}},
-		"an empty list and another":   {mustAppend(t, one)[0], append(rest(0), extension(b)...), nil},
-		"a key twice":                 {mustAppend(t, one)[0], extension(a, a), []node.Label{a}},
-		"keys out of order":           {mustAppend(t, one)[0], extension(b, a), []node.Label{b}},
-		"no key":                      {mustAppend(t, one)[0], extension(node.Label{Value: "1"}), nil},
-		"17 labels":                   {mustAppend(t, one)[0], extension(labelsOf(17, 2, 2)...), labelsOf(17, 2, 2)[:16]},
-		"100 labels":                  {mustAppend(t, one)[0], extension(labelsOf(100, 2, 0)...), labelsOf(100, 2, 0)[:16]},
-		"512 bytes":                   {mustAppend(t, one)[0], extension(labelsOf(16, 16, 16)...), labelsOf(16, 16, 16)[:15]},
+		"valid":                          {mustAppend(t, one)[0], extension(a, b), []node.Label{a, b}},
+		"an empty list":                  {mustAppend(t, one)[0], rest(0), nil},
+		"in a later part":                {mustAppend(t, later)[1], extension(a), nil},
+		"empty list in a later part":     {mustAppend(t, later)[1], rest(0), nil},
+		"two lists":                      {mustAppend(t, one)[0], append(extension(a), extension(b)...), []node.Label{a}},
+		"empty list followed by another": {mustAppend(t, one)[0], append(rest(0), extension(b)...), nil},
+		"duplicate key":                  {mustAppend(t, one)[0], extension(a, a), []node.Label{a}},
+		"keys out of order":              {mustAppend(t, one)[0], extension(b, a), []node.Label{b}},
+		"no key":                         {mustAppend(t, one)[0], extension(node.Label{Value: "1"}), nil},
+		"17 labels":                      {mustAppend(t, one)[0], extension(labelsOf(17, 2, 2)...), labelsOf(17, 2, 2)[:16]},
+		"100 labels":                     {mustAppend(t, one)[0], extension(labelsOf(100, 2, 0)...), labelsOf(100, 2, 0)[:16]},
+		"512 bytes":                      {mustAppend(t, one)[0], extension(labelsOf(16, 16, 16)...), labelsOf(16, 16, 16)[:15]},
 		"key of 33 bytes": {
 			mustAppend(t, one)[0], append(rest(35), append(append([]byte{33}, long...), 0)...), nil,
 		},
 		"value of 33 bytes": {
 			mustAppend(t, one)[0], append(rest(36), append([]byte{1, 'a', 33}, long...)...), nil,
 		},
-		"key without a value":    {mustAppend(t, one)[0], append(rest(2), 1, 'a'), nil},
-		"key cut short":          {mustAppend(t, one)[0], append(rest(2), 9, 'a'), nil},
-		"value cut short":        {mustAppend(t, one)[0], append(rest(4), 1, 'a', 2, '1'), nil},
-		"list longer than beat":  {mustAppend(t, one)[0], append(rest(5), 1, 'a', 1, '1'), nil},
-		"list shorter than said": {mustAppend(t, one)[0], append(extension(a), 0), []node.Label{a}},
+		"key without a value":   {mustAppend(t, one)[0], append(rest(2), 1, 'a'), nil},
+		"truncated key":         {mustAppend(t, one)[0], append(rest(2), 9, 'a'), nil},
+		"truncated value":       {mustAppend(t, one)[0], append(rest(4), 1, 'a', 2, '1'), nil},
+		"list longer than beat": {mustAppend(t, one)[0], append(rest(5), 1, 'a', 1, '1'), nil},
+		"trailing byte":         {mustAppend(t, one)[0], append(extension(a), 0), []node.Label{a}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var beat Beat
@@ -109,7 +110,7 @@ func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !slices.Equal(beat.Node.Labels, tc.want) || len(beat.Node.Services) == 0 {
-				t.Errorf("%d farms, %v, want %v", len(beat.Node.Services), beat.Node.Labels, tc.want)
+				t.Errorf("got %d farms and labels %v, want farms and labels %v", len(beat.Node.Services), beat.Node.Labels, tc.want)
 			}
 		})
 	}

@@ -19,7 +19,7 @@ func withLoadDetail(n *node.Node) *node.Node {
 func TestLoadDetailRoundTrip(t *testing.T) {
 	for _, count := range []int{1, 7, 60} { // the last needs several parts
 		sent := withLoadDetail(sample(farms(count)...))
-		got := whole(t, mustAppend(t, sent))
+		got := parseAll(t, mustAppend(t, sent))
 		for i, want := range sent.Services {
 			if d := got.Services[i].LoadDetail; d != want.LoadDetail {
 				t.Fatalf("farm %d of %d: got %+v, want %+v", i, count, d, want.LoadDetail)

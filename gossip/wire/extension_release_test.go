@@ -15,8 +15,8 @@ func TestWeightsArriveWithFourDigits(t *testing.T) {
 	} {
 		n := sample("web", "api")
 		n.Services[0].Weight = c.sent
-		if got := whole(t, mustAppend(t, n)).Services; got[0].Weight != c.read || got[1].Weight != 0 {
-			t.Errorf("%v and none are read as %v and %v, want %v and 0", c.sent, got[0].Weight, got[1].Weight, c.read)
+		if got := parseAll(t, mustAppend(t, n)).Services; got[0].Weight != c.read || got[1].Weight != 0 {
+			t.Errorf("sent weights %v and 0: got %v and %v, want %v and 0", c.sent, got[0].Weight, got[1].Weight, c.read)
 		}
 	}
 }
@@ -26,9 +26,9 @@ func TestReleaseAndWeightFitInAnyBeat(t *testing.T) {
 		n     *node.Node
 		parts int
 	}{
-		"an ordinary beat stays one datagram":        {sample("web"), 1},
-		"one that is full of labels gets a part":     {labelled(firstFarms(fullHouse(), 1), mostLabels()...), 2},
-		"one that is full of statistics gets a part": {pushing(firstFarms(fullHouse(), 1), mostStats()), 2},
+		"an ordinary beat stays one datagram":         {sample("web"), 1},
+		"a beat full of labels gets another part":     {labelled(firstFarms(largestNode(), 1), maxLabels()...), 2},
+		"a beat full of statistics gets another part": {withStats(firstFarms(largestNode(), 1), maxStats()), 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.n.Release, c.n.Services[0].Weight = strings.Repeat("v", 100), 0.25
@@ -55,7 +55,7 @@ func TestReleaseAndWeightFitInAnyBeat(t *testing.T) {
 func TestStaleMetricsAreAnnouncedWithAge(t *testing.T) {
 	n := sample("web")
 	n.Release, n.Stats.Stale = "v1", time.Minute
-	if got := whole(t, mustAppend(t, n)); got.Stats.Stale != time.Minute || got.SampleAge != n.SampleAge {
-		t.Errorf("stale for %v, and the beat is %v old", got.Stats.Stale, got.SampleAge)
+	if got := parseAll(t, mustAppend(t, n)); got.Stats.Stale != time.Minute || got.SampleAge != n.SampleAge {
+		t.Errorf("got Stale %v, SampleAge %v; want 1m0s, %v", got.Stats.Stale, got.SampleAge, n.SampleAge)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// statsOf returns statistics of these values, in the order of their names, which have so many bytes.
+// statsOf returns statistics with the given values and sorted names of size bytes.
 func statsOf(size int, values ...float64) (stats []node.Stat) {
 	for i, v := range values {
 		name := "s" + string(rune('a'+i))
@@ -23,13 +23,13 @@ func statsOf(size int, values ...float64) (stats []node.Stat) {
 	return stats
 }
 
-// mostStats returns as many statistics of one farm, with names as long, as there may be.
-func mostStats() []node.Stat {
+// maxStats returns the largest list of statistics that a farm can have.
+func maxStats() []node.Stat {
 	return statsOf(node.MaxFarmStatsSize/node.MaxFarmStats, slices.Repeat([]float64{math.MaxFloat64}, node.MaxFarmStats)...)
 }
 
-// pushing gives each farm of the node, in turn, one of these.
-func pushing(n *node.Node, stats ...[]node.Stat) *node.Node {
+// withStats assigns the lists to the node's farms in rotation.
+func withStats(n *node.Node, stats ...[]node.Stat) *node.Node {
 	for i := range n.Services {
 		n.Services[i].Pushed = stats[i%len(stats)]
 	}
@@ -52,9 +52,9 @@ func drawPushed(rt *rapid.T) (stats []node.Stat) {
 
 func pushedGolden() map[string]*node.Node {
 	return map[string]*node.Node{
-		"pushed":            pushing(sample("web"), statsOf(2, 0, 0.5, 1e300)),
-		"pushed-some":       pushing(sample("web", "reports", "a", "b"), statsOf(5, 1), nil),
-		"pushed-sixty-four": holding(labelled(pushing(fullHouse(), mostStats(), nil, statsOf(2, 7)), mostLabels()...), mostMarks()),
+		"pushed":            withStats(sample("web"), statsOf(2, 0, 0.5, 1e300)),
+		"pushed-some":       withStats(sample("web", "reports", "a", "b"), statsOf(5, 1), nil),
+		"pushed-sixty-four": withKeys(labelled(withStats(largestNode(), maxStats(), nil, statsOf(2, 7)), maxLabels()...), maxMarks()),
 	}
 }
 
@@ -68,16 +68,16 @@ func TestGoldenPushed(t *testing.T) {
 			}
 			want := readGolden(t, file)
 			if diff := cmp.Diff(want, parts); diff != "" {
-				t.Errorf("the bytes of version 1 changed (see -update; say why in the commit):\n%s", diff)
+				t.Errorf("the version 1 encoding changed (if intended, run with -update and explain in the commit):\n%s", diff)
 			}
-			if diff := cmp.Diff(*n, whole(t, want), byValue); diff != "" {
+			if diff := cmp.Diff(*n, parseAll(t, want), byValue); diff != "" {
 				t.Errorf("read back: -sent +got\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestPushedAsDocumented reads the extension by hand, as the package doc says how.
+// TestPushedAsDocumented builds the extension by hand, following the package documentation.
 func TestPushedAsDocumented(t *testing.T) {
 	n := sample("web", "reports")
 	plain := mustAppend(t, n)[0]
@@ -88,34 +88,34 @@ func TestPushedAsDocumented(t *testing.T) {
 	}
 }
 
-// Each farm and its statistics are in the same part, whatever the node is called; and where that makes more parts than there
-// may be, all farms arrive nevertheless.
+// A farm and its statistics are always in the same part, even with the longest node name. If that
+// needs too many parts, the statistics are dropped but all farms arrive.
 func TestStatisticsAreInThePartOfTheirFarm(t *testing.T) {
-	labelsAndKeys := func(n *node.Node) *node.Node { return holding(labelled(n, mostLabels()...), mostMarks()) }
+	labelsAndKeys := func(n *node.Node) *node.Node { return withKeys(labelled(n, maxLabels()...), maxMarks()) }
 	for name, tc := range map[string]struct {
-		n    *node.Node
-		told bool
+		n              *node.Node
+		withStatistics bool
 	}{
-		"some of each of 64 farms":                {pushing(fullHouse(), statsOf(10, 1, 2, 3)), true},
-		"some of each, beside labels and keys":    {labelsAndKeys(pushing(fullHouse(), statsOf(10, 1, 2, 3))), true},
-		"all of each of 63 farms":                 {pushing(firstFarms(fullHouse(), 63), mostStats()), true},
-		"all of each of 64 farms":                 {pushing(fullHouse(), mostStats()), true},
-		"all of each of 64, beside labels, keys":  {labelsAndKeys(pushing(fullHouse(), mostStats())), false},
-		"all of one farm, beside labels and keys": {labelsAndKeys(pushing(firstFarms(fullHouse(), 1), mostStats())), true},
+		"64 farms with a few statistics":                    {withStats(largestNode(), statsOf(10, 1, 2, 3)), true},
+		"64 farms with a few statistics, labels and keys":   {labelsAndKeys(withStats(largestNode(), statsOf(10, 1, 2, 3))), true},
+		"63 farms with maximum statistics":                  {withStats(firstFarms(largestNode(), 63), maxStats()), true},
+		"64 farms with maximum statistics":                  {withStats(largestNode(), maxStats()), true},
+		"64 farms with maximum statistics, labels and keys": {labelsAndKeys(withStats(largestNode(), maxStats())), false},
+		"one farm with maximum statistics, labels and keys": {labelsAndKeys(withStats(firstFarms(largestNode(), 1), maxStats())), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
 				parts := mustSeal(t, tc.n, keys)
 				if len(parts) > MaxParts {
-					t.Fatalf("%d parts", len(parts))
+					t.Fatalf("got %d parts, want at most MaxParts", len(parts))
 				}
 				want := *tc.n
 				want.Key = keys.Sealing()
-				if !tc.told {
+				if !tc.withStatistics {
 					want.Services = slices.Clone(want.Services)
-					pushing(&want, nil)
+					withStats(&want, nil)
 				}
-				if diff := cmp.Diff(want, wholeOf(t, parts, keys), byValue); diff != "" {
+				if diff := cmp.Diff(want, parseAllWithKeys(t, parts, keys), byValue); diff != "" {
 					t.Errorf("-sent +got\n%s", diff)
 				}
 			}
@@ -133,7 +133,7 @@ func TestParseResetsStatistics(t *testing.T) {
 	for _, stats := range [][][]node.Stat{
 		{statsOf(4, 1, 2, 3), statsOf(4, 4)}, {nil, statsOf(5, 5, 6)}, {nil}, {statsOf(3, 7), nil},
 	} {
-		n := pushing(sample("web", "reports"), stats...)
+		n := withStats(sample("web", "reports"), stats...)
 		if err := p.Parse(mustAppend(t, n)[0], nil, &beat); err != nil {
 			t.Fatal(err)
 		}
@@ -143,37 +143,37 @@ func TestParseResetsStatistics(t *testing.T) {
 	}
 }
 
-// A node must not fall silent because of what somebody has pushed.
+// Invalid pushed statistics must not stop a node from sending beats.
 func TestStatisticsOutOfBoundsAreLeftOut(t *testing.T) {
 	long := strings.Repeat("x", node.MaxStatName)
 	named := func(name string) node.Stat { return node.Stat{Name: name, Value: 1} }
 	for name, tc := range map[string]struct{ pushed, want []node.Stat }{
-		"as they should be":      {statsOf(3, 1, 2), statsOf(3, 1, 2)},
-		"a name of 32 bytes":     {[]node.Stat{named(long)}, []node.Stat{named(long)}},
-		"a name of 33 bytes":     {[]node.Stat{named("a"), named(long + "x")}, []node.Stat{named("a")}},
-		"a name of none":         {[]node.Stat{named(""), named("a")}, []node.Stat{named("a")}},
-		"a name with a newline":  {[]node.Stat{named("a"), named("b\n")}, []node.Stat{named("a")}},
-		"a name twice":           {[]node.Stat{named("a"), {Name: "a", Value: 9}, named("b")}, []node.Stat{named("a"), named("b")}},
-		"names out of order":     {[]node.Stat{named("b"), named("a"), named("c")}, []node.Stat{named("b"), named("c")}},
-		"NaN":                    {statsOf(3, math.NaN(), 2), statsOf(3, math.NaN(), 2)[1:]},
-		"infinity":               {statsOf(3, 1, math.Inf(1)), statsOf(3, 1)},
-		"less than nothing":      {statsOf(3, -1, 2), statsOf(3, -1, 2)[1:]},
-		"minus zero":             {statsOf(3, math.Copysign(0, -1)), statsOf(3, 0)},
-		"17 of them":             {statsOf(3, make([]float64, 17)...), statsOf(3, make([]float64, 16)...)},
-		"names of 385 bytes":     {append(mostStats()[:15], named("t"+long[:24])), mostStats()[:15]},
-		"all of them are no use": {[]node.Stat{named("1"), named("-")}, nil},
+		"valid":                 {statsOf(3, 1, 2), statsOf(3, 1, 2)},
+		"a name of 32 bytes":    {[]node.Stat{named(long)}, []node.Stat{named(long)}},
+		"a name of 33 bytes":    {[]node.Stat{named("a"), named(long + "x")}, []node.Stat{named("a")}},
+		"empty name":            {[]node.Stat{named(""), named("a")}, []node.Stat{named("a")}},
+		"a name with a newline": {[]node.Stat{named("a"), named("b\n")}, []node.Stat{named("a")}},
+		"duplicate name":        {[]node.Stat{named("a"), {Name: "a", Value: 9}, named("b")}, []node.Stat{named("a"), named("b")}},
+		"names out of order":    {[]node.Stat{named("b"), named("a"), named("c")}, []node.Stat{named("b"), named("c")}},
+		"NaN":                   {statsOf(3, math.NaN(), 2), statsOf(3, math.NaN(), 2)[1:]},
+		"infinity":              {statsOf(3, 1, math.Inf(1)), statsOf(3, 1)},
+		"negative value":        {statsOf(3, -1, 2), statsOf(3, -1, 2)[1:]},
+		"minus zero":            {statsOf(3, math.Copysign(0, -1)), statsOf(3, 0)},
+		"17 statistics":         {statsOf(3, make([]float64, 17)...), statsOf(3, make([]float64, 16)...)},
+		"names of 385 bytes":    {append(maxStats()[:15], named("t"+long[:24])), maxStats()[:15]},
+		"all invalid":           {[]node.Stat{named("1"), named("-")}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := pushing(sample("web", "reports"), tc.pushed, statsOf(4, 4))
-			got := whole(t, mustAppend(t, n))
-			if diff := cmp.Diff(*pushing(n, tc.want, statsOf(4, 4)), got, byValue); diff != "" {
+			n := withStats(sample("web", "reports"), tc.pushed, statsOf(4, 4))
+			got := parseAll(t, mustAppend(t, n))
+			if diff := cmp.Diff(*withStats(n, tc.want, statsOf(4, 4)), got, byValue); diff != "" {
 				t.Errorf("-want +got\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestStatisticsOutOfBoundsAreNotRead: they cost neither the others nor the beat.
+// Invalid statistics are skipped. The other statistics and the beat are still parsed.
 func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 	farm := func(place, count byte, stats ...node.Stat) []byte {
 		b := []byte{place, count}
@@ -195,35 +195,35 @@ func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 		more []byte
 		want [][]node.Stat // by farm
 	}{
-		"as it should be":         {extension(farm(0, 2, a, b), farm(2, 1, a)), [][]node.Stat{{a, b}, nil, {a}}},
+		"valid":                   {extension(farm(0, 2, a, b), farm(2, 1, a)), [][]node.Stat{{a, b}, nil, {a}}},
 		"an empty list":           {extension(), none},
 		"above 1e15":              {extension(farm(0, 1, node.Stat{Name: "a", Value: math.MaxFloat64})), [][]node.Stat{{{Name: "a", Value: math.MaxFloat64}}, nil, nil}},
 		"two lists":               {append(extension(one), extension(farm(1, 1, a))...), first},
-		"a farm that is not here": {extension(farm(3, 1, a)), none},
-		"a farm twice":            {extension(one, one), first},
+		"farm index out of range": {extension(farm(3, 1, a)), none},
+		"duplicate farm":          {extension(one, one), first},
 		"farms out of order":      {extension(farm(1, 1, a), one), [][]node.Stat{{a}, {a}, nil}},
-		"a farm with none":        {extension(farm(0, 0)), none},
-		"fewer than it says":      {extension(farm(0, 2, a)), first},
-		"more than it says":       {extension(farm(0, 1, a, b)), first},
-		"17 of a farm":            {extension(farm(0, 17, statsOf(2, make([]float64, 17)...)...)), [][]node.Stat{statsOf(2, make([]float64, 16)...), nil, nil}},
+		"farm without statistics": {extension(farm(0, 0)), none},
+		"fewer than the count":    {extension(farm(0, 2, a)), first},
+		"more than the count":     {extension(farm(0, 1, a, b)), first},
+		"17 in one farm":          {extension(farm(0, 17, statsOf(2, make([]float64, 17)...)...)), [][]node.Stat{statsOf(2, make([]float64, 16)...), nil, nil}},
 		"names of 385 bytes": {
-			extension(farm(0, 16, append(mostStats()[:15], node.Stat{Name: "t" + long[:24]})...)), [][]node.Stat{mostStats()[:15], nil, nil},
+			extension(farm(0, 16, append(maxStats()[:15], node.Stat{Name: "t" + long[:24]})...)), [][]node.Stat{maxStats()[:15], nil, nil},
 		},
-		"a name twice":            {extension(farm(0, 2, a, a)), first},
+		"duplicate name":          {extension(farm(0, 2, a, a)), first},
 		"names out of order":      {extension(farm(0, 2, b, a)), [][]node.Stat{{b}, nil, nil}},
 		"no name":                 {extension(farm(0, 1, node.Stat{})), none},
 		"a name of 33 bytes":      {extension(farm(0, 1, node.Stat{Name: long})), none},
 		"a name with a newline":   {extension(farm(0, 1, node.Stat{Name: "a\nb"})), none},
-		"a name with a zero":      {extension(farm(0, 1, node.Stat{Name: "a\x00"})), none},
+		"a name with a NUL byte":  {extension(farm(0, 1, node.Stat{Name: "a\x00"})), none},
 		"a name that is a number": {extension(farm(0, 1, node.Stat{Name: "12"})), none},
-		"a name in no ASCII":      {extension(farm(0, 1, node.Stat{Name: "größe"})), none},
+		"non-ASCII name":          {extension(farm(0, 1, node.Stat{Name: "größe"})), none},
 		"NaN":                     {extension(farm(0, 1, node.Stat{Name: "a", Value: math.NaN()})), none},
 		"infinity":                {extension(farm(0, 1, node.Stat{Name: "a", Value: math.Inf(1)})), none},
-		"less than nothing":       {extension(farm(0, 1, node.Stat{Name: "a", Value: -1})), none},
+		"negative value":          {extension(farm(0, 1, node.Stat{Name: "a", Value: -1})), none},
 		"minus zero":              {extension(farm(0, 1, node.Stat{Name: "a", Value: math.Copysign(0, -1)})), [][]node.Stat{{{Name: "a"}}, nil, nil}},
-		"a place alone":           {extension([]byte{0}), none},
-		"a name cut short":        {extension([]byte{0, 1, 5, 'a'}), none},
-		"a value cut short":       {extension(one[:len(one)-1]), none},
+		"only a farm index":       {extension([]byte{0}), none},
+		"truncated name":          {extension([]byte{0, 1, 5, 'a'}), none},
+		"truncated value":         {extension(one[:len(one)-1]), none},
 		"longer than the beat":    {[]byte{extPushedStats, 0, 20, 0, 1, 1, 'a'}, none},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -232,24 +232,24 @@ func TestStatisticsOutOfBoundsAreNotRead(t *testing.T) {
 			if err := NewParser(web).Parse(b, nil, &beat); err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(*pushing(sample("web", "reports", "x"), tc.want...), beat.Node, byValue); diff != "" {
+			if diff := cmp.Diff(*withStats(sample("web", "reports", "x"), tc.want...), beat.Node, byValue); diff != "" {
 				t.Errorf("-want +got\n%s", diff)
 			}
 		})
 	}
-	later := mustAppend(t, fullHouse())[1]
+	later := mustAppend(t, largestNode())[1]
 	var beat Beat
 	err := NewParser(web).Parse(append(later, extension(one)...), nil, &beat)
 	if err != nil || len(beat.Node.Services[0].Pushed) != 1 {
-		t.Errorf("in a later part: %v", err)
+		t.Errorf("statistics in a later part were not parsed: %v", err)
 	}
 	front := mustAppend(t, sample())[0]
 	if err := NewParser(web).Parse(append(front, extension(one)...), nil, &beat); err != nil {
-		t.Errorf("of a node without farms: %v", err)
+		t.Errorf("node without farms: %v", err)
 	}
 }
 
-// appendFloat appends any number, as nobody who keeps to the format would.
+// appendFloat appends any value, including those that the format forbids.
 func appendFloat(b []byte, f float64) []byte {
 	bits := math.Float64bits(f)
 	for shift := 56; shift >= 0; shift -= 8 {
@@ -259,7 +259,7 @@ func appendFloat(b []byte, f float64) []byte {
 }
 
 func TestStatisticsAllocateNothing(t *testing.T) {
-	n := pushing(fullHouse(), mostStats(), statsOf(10, 1, 2, 3))
+	n := withStats(largestNode(), maxStats(), statsOf(10, 1, 2, 3))
 	parts := mustAppend(t, n)
 	p, beats := NewParser(web), make([]Beat, len(parts))
 	if got := testing.AllocsPerRun(100, func() {
@@ -273,7 +273,7 @@ func TestStatisticsAllocateNothing(t *testing.T) {
 			}
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations for a beat that is written and read", got)
+		t.Errorf("got %v allocations to encode and parse a beat, want 0", got)
 	}
 }
 
@@ -299,14 +299,14 @@ func FuzzPushed(f *testing.F) {
 			names := 0
 			for _, s := range beat.Node.Services[i].Pushed {
 				if names += len(s.Name); !node.ValidStatName(s.Name) || !(s.Value >= 0 && s.Value <= math.MaxFloat64) {
-					t.Fatalf("%q = %v was taken", s.Name, s.Value)
+					t.Fatalf("accepted the invalid statistic %q = %v", s.Name, s.Value)
 				}
 			}
 			if n := len(beat.Node.Services[i].Pushed); n > node.MaxFarmStats || names > node.MaxFarmStatsSize {
-				t.Fatalf("%d statistics were taken, with names of %d bytes", n, names)
+				t.Fatalf("accepted %d statistics with names of %d bytes, which exceeds the limits", n, names)
 			}
 		}
-		if diff := cmp.Diff(beat.Node, whole(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
+		if diff := cmp.Diff(beat.Node, parseAll(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
 		}
 	})
@@ -315,7 +315,7 @@ func FuzzPushed(f *testing.F) {
 func BenchmarkParsePushed(b *testing.B) {
 	for _, stats := range []int{0, 4, 16} {
 		b.Run(fmt.Sprintf("%d statistics", stats), func(b *testing.B) {
-			datagram := mustAppend(b, pushing(sample("web"), statsOf(8, make([]float64, stats)...)))[0]
+			datagram := mustAppend(b, withStats(sample("web"), statsOf(8, make([]float64, stats)...)))[0]
 			p, beat := NewParser(web), Beat{}
 			b.ReportAllocs()
 			for b.Loop() {

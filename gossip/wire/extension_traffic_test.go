@@ -26,7 +26,7 @@ func TestTrafficEncoding(t *testing.T) {
 }
 
 func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
-	n := fullHouse()
+	n := largestNode()
 	n.Counts = true
 	for _, s := range n.Services {
 		f := someTraffic(s.Farm)
@@ -39,14 +39,15 @@ func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 	want := n.Traffic
 	n.Traffic = append(n.Traffic, someTraffic("one too many"))
 	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {
-		got := wholeOf(t, mustSeal(t, n, keys), keys)
+		got := parseAllWithKeys(t, mustSeal(t, n, keys), keys)
 		if d := cmp.Diff(want, got.Traffic, byValue); d != "" || !got.Counts || len(got.Services) != node.MaxFarms {
 			t.Errorf("counts: %v, %d farms; %s", got.Counts, len(got.Services), d)
 		}
 	}
 }
 
-// FuzzTraffic: whatever the extension holds costs only itself, and what is taken of it can be said again.
+// An invalid traffic extension affects nothing else in the beat, and accepted values survive a
+// round trip.
 func FuzzTraffic(f *testing.F) {
 	good := encodeTraffic(nil, new(someTraffic("web")))
 	for i := 3; i <= len(good); i++ {
@@ -54,18 +55,18 @@ func FuzzTraffic(f *testing.F) {
 	}
 	f.Add(append([]byte("\x01a"), bytes.Repeat([]byte{0xff}, 40)...))
 	f.Add(append([]byte("\x01a\x01\x01\x09"), make([]byte, 10)...)) // more errors than requests
-	f.Add(append([]byte("\x01a"), make([]byte, 13)...))             // in no time
+	f.Add(append([]byte("\x01a"), make([]byte, 13)...))             // zero period
 	f.Fuzz(func(t *testing.T, value []byte) {
 		value = value[:min(len(value), 600)]
 		b := append(mustAppend(t, sample("web"))[0], extTraffic, byte(len(value)>>8), byte(len(value)))
-		n := whole(t, [][]byte{append(append(b, value...), good...)})
+		n := parseAll(t, [][]byte{append(append(b, value...), good...)})
 		if len(n.Services) != 1 || len(n.Traffic) == 0 || n.Traffic[len(n.Traffic)-1].Farm != "web" {
-			t.Fatalf("it has cost others: %+v", n)
+			t.Fatalf("the rest of the beat was lost: %+v", n)
 		}
 		if f := n.Traffic[0]; f.Over <= 0 || f.Errors > f.Requests {
-			t.Fatalf("taken: %+v", f)
+			t.Fatalf("accepted invalid traffic: %+v", f)
 		}
-		if d := cmp.Diff(n, whole(t, mustAppend(t, &n)), byValue); d != "" {
+		if d := cmp.Diff(n, parseAll(t, mustAppend(t, &n)), byValue); d != "" {
 			t.Fatal(d)
 		}
 	})

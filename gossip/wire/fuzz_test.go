@@ -29,18 +29,19 @@ func FuzzParse(f *testing.F) {
 		err := NewParser(web).Parse(b, nil, &beat)
 		if err != nil {
 			if reason(err) == nil {
-				t.Fatalf("%v is none of the reasons", err)
+				t.Fatalf("error %v matches no known drop reason", err)
 			}
 			return
 		}
-		// It may have come in a datagram too full to be sent by us, and then makes several.
-		if diff := cmp.Diff(beat.Node, whole(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
+		// The datagram may be fuller than Append allows, so encoding it again can give several
+		// parts.
+		if diff := cmp.Diff(beat.Node, parseAll(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
 		}
 	})
 }
 
-// FuzzParseSealed: whatever comes that is sealed is refused, unless it is a beat that was sealed with the key.
+// FuzzParseSealed checks that only beats encrypted with the key are accepted.
 func FuzzParseSealed(f *testing.F) {
 	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
 	genuine := map[string]bool{}
@@ -63,16 +64,16 @@ func FuzzParseSealed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		switch err := NewParser(web).Parse(b, k, new(Beat)); {
 		case err == nil && !genuine[string(b)]:
-			t.Fatalf("taken: %x", b)
+			t.Fatalf("accepted a forged beat: %x", b)
 		case err != nil && genuine[string(b)]:
 			t.Fatal(err)
 		case err != nil && reason(err) == nil:
-			t.Fatalf("%v is none of the reasons", err)
+			t.Fatalf("error %v matches no known drop reason", err)
 		}
 	})
 }
 
-// FuzzSealedBody: a body that somebody with the key made up is read as if it were not sealed.
+// FuzzSealedBody checks that an arbitrary body parses the same with and without encryption.
 func FuzzSealedBody(f *testing.F) {
 	for _, name := range []string{"one-farm", "three-farms", "labels", "keys", "sixty-four", "keys-sixty-four"} {
 		for _, b := range readGolden(f, filepath.Join("testdata", name+".hex")) {

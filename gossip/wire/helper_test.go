@@ -19,7 +19,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// sample returns a node with farms of the given names, with something in every field.
+// sample returns a node with the given farms and a value in every field.
 func sample(farms ...string) *node.Node {
 	n := &node.Node{
 		ID: node.ID{0xa1, 0xb2, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42,
@@ -48,7 +48,7 @@ func farms(n int) []string {
 	return names
 }
 
-func fullHouse() *node.Node {
+func largestNode() *node.Node {
 	n := sample(farms(node.MaxFarms)...)
 	n.Name, n.Zone = strings.Repeat("<script>alert(1)</script>", 11)[:node.MaxName], strings.Repeat("z", node.MaxZone)
 	n.Addr = netip.MustParseAddrPort("[2001:db8::2]:443")
@@ -61,7 +61,7 @@ func fullHouse() *node.Node {
 	return n
 }
 
-// mustAppend also checks what holds for every beat that is sent unsealed.
+// mustAppend encodes an unencrypted beat and checks that each part has room for encryption.
 func mustAppend(t testing.TB, n *node.Node) [][]byte {
 	t.Helper()
 	parts := mustSeal(t, n, nil)
@@ -73,7 +73,7 @@ func mustAppend(t testing.TB, n *node.Node) [][]byte {
 	return parts
 }
 
-// mustSeal also checks what holds for every beat that is sent.
+// mustSeal encodes a beat with the given keys and checks the size of each part.
 func mustSeal(t testing.TB, n *node.Node, keys *Keyring) [][]byte {
 	t.Helper()
 	parts, err := Append(nil, n, web, keys)
@@ -82,20 +82,20 @@ func mustSeal(t testing.TB, n *node.Node, keys *Keyring) [][]byte {
 	}
 	for i, b := range parts {
 		if len(b) > MaxDatagram {
-			t.Fatalf("part %d has %d bytes", i+1, len(b))
+			t.Fatalf("part %d has %d bytes, want at most MaxDatagram", i+1, len(b))
 		}
 	}
 	return parts
 }
 
-// whole puts the parts of a beat that is not sealed together.
-func whole(t testing.TB, parts [][]byte) node.Node {
+// parseAll parses the parts of an unencrypted beat and merges them.
+func parseAll(t testing.TB, parts [][]byte) node.Node {
 	t.Helper()
-	return wholeOf(t, parts, nil)
+	return parseAllWithKeys(t, parts, nil)
 }
 
-// wholeOf puts the parts of a beat together.
-func wholeOf(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
+// parseAllWithKeys parses the parts of a beat and merges them.
+func parseAllWithKeys(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 	t.Helper()
 	var all node.Node
 	p := NewParser(web)
@@ -105,7 +105,7 @@ func wholeOf(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 			t.Fatalf("part %d of %d: %v", i+1, len(parts), err)
 		}
 		if int(beat.Part) != i+1 || int(beat.Parts) != len(parts) {
-			t.Fatalf("part %d of %d says it is %d of %d", i+1, len(parts), beat.Part, beat.Parts)
+			t.Fatalf("part %d of %d was parsed as %d of %d", i+1, len(parts), beat.Part, beat.Parts)
 		}
 		services := append(all.Services, beat.Node.Services...)
 		traffic := append(all.Traffic, beat.Node.Traffic...)
@@ -127,7 +127,8 @@ func wholeOf(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 	return all
 }
 
-// byValue compares addresses as values, and takes no farms for no farms, and no labels or statistics for none.
+// byValue compares addresses by value, treats nil and empty slices as equal, and ignores the order
+// of traffic entries.
 var byValue = cmp.Options{
 	cmpopts.EquateComparable(netip.AddrPort{}, netip.Addr{}), cmpopts.EquateEmpty(),
 	cmpopts.SortSlices(func(a, b node.Traffic) bool { return a.Farm < b.Farm }),
@@ -195,7 +196,7 @@ func drawNode(rt *rapid.T) *node.Node {
 	return n
 }
 
-// keyOf returns the key of that number, the same each time.
+// keyOf returns a fixed key with the given number.
 func keyOf(id uint8) Key {
 	k := Key{ID: id}
 	for i := range k.Secret {
@@ -225,13 +226,13 @@ func mustRing(t testing.TB, cluster string, mode Mode, keys ...Key) *Keyring {
 	return k
 }
 
-// race reports whether the tests run with -race, with which a sync.Pool forgets things at random.
+// race reports whether the race detector is on. It makes sync.Pool drop items at random.
 func race() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// A golden file has one datagram a line, in hexadecimal digits.
+// writeGolden writes a golden file with one hex-encoded datagram per line.
 func writeGolden(t *testing.T, file string, parts [][]byte) {
 	var out strings.Builder
 	for _, b := range parts {

@@ -23,17 +23,17 @@ func TestParseKeys(t *testing.T) {
 		file string
 		want []Key
 	}{
-		"one key":                             {"1 " + secretOf(1) + "\n", keysOf(1)},
-		"one key, and no end of the line":     {"1 " + secretOf(1), keysOf(1)},
-		"lines that end as on Windows":        {"1 " + secretOf(1) + "\r\n2 " + secretOf(2) + "\r\n", keysOf(1, 2)},
-		"keys stay in the order of the file":  {"9 " + secretOf(9) + "\n4 " + secretOf(4) + "\n", keysOf(9, 4)},
-		"comments and empty lines":            {"# of the web cluster\n\n  # and more\n1 " + secretOf(1) + "\n\n", keysOf(1)},
-		"a comment behind a key":              {"1 " + secretOf(1) + " # since May\n", keysOf(1)},
-		"a comment right behind a key":        {"1 " + secretOf(1) + "# since May\n", keysOf(1)},
-		"blanks and tabs, as many as one has": {"\t1 \t " + secretOf(1) + "  \n", keysOf(1)},
-		"receive-only":                        {"1 " + secretOf(1) + " receive-only\n", []Key{receiveOnly(keyOf(1))}},
-		"number 255":                          {"255 " + secretOf(255) + "\n", keysOf(255)},
-		"a number with zeros in front":        {"003 " + secretOf(3) + "\n", keysOf(3)},
+		"one key":                      {"1 " + secretOf(1) + "\n", keysOf(1)},
+		"no final newline":             {"1 " + secretOf(1), keysOf(1)},
+		"CRLF line endings":            {"1 " + secretOf(1) + "\r\n2 " + secretOf(2) + "\r\n", keysOf(1, 2)},
+		"keys keep the file's order":   {"9 " + secretOf(9) + "\n4 " + secretOf(4) + "\n", keysOf(9, 4)},
+		"comments and empty lines":     {"# of the web cluster\n\n  # and more\n1 " + secretOf(1) + "\n\n", keysOf(1)},
+		"comment after a key":          {"1 " + secretOf(1) + " # since May\n", keysOf(1)},
+		"comment directly after a key": {"1 " + secretOf(1) + "# since May\n", keysOf(1)},
+		"extra spaces and tabs":        {"\t1 \t " + secretOf(1) + "  \n", keysOf(1)},
+		"receive-only":                 {"1 " + secretOf(1) + " receive-only\n", []Key{receiveOnly(keyOf(1))}},
+		"number 255":                   {"255 " + secretOf(255) + "\n", keysOf(255)},
+		"number with leading zeros":    {"003 " + secretOf(3) + "\n", keysOf(3)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ParseKeys([]byte(tc.file))
@@ -47,7 +47,7 @@ func TestParseKeys(t *testing.T) {
 	}
 }
 
-// cmp would print keys without their secrets.
+// equalKeys compares keys as lines, because cmp would print them without their secrets.
 func equalKeys(a, b []Key) bool { return cmp.Equal(lines(a), lines(b)) }
 
 func lines(keys []Key) string {
@@ -69,49 +69,49 @@ func TestParseKeysRejects(t *testing.T) {
 		file string
 		want []string // lines of the error
 	}{
-		"a secret without a number":      {secretOf(1), []string{"line 1: the line must start with a key number"}},
-		"number and secret swapped":      {secretOf(1) + " 1", []string{"line 1: the line must start with a key number"}},
-		"number 0":                       {"0 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
-		"number 256":                     {"256 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
-		"number -1":                      {"-1 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
-		"a number without a secret":      {"1", []string{"line 1: key 1 has no secret"}},
-		"a secret cut short":             {"1 " + secretOf(1)[:40], []string{"line 1: the secret of key 1 is not 32 bytes"}},
-		"a secret of 31 bytes":           {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 31)), []string{"not 32 bytes"}},
-		"a secret of 33 bytes":           {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 33)), []string{"not 32 bytes"}},
-		"a secret without its =":         {"1 " + strings.TrimRight(secretOf(1), "="), []string{"not 32 bytes"}},
-		"a secret with bits left over":   {"1 " + secretOf(1)[:42] + "/=", []string{"not 32 bytes"}},
-		"a secret in hexadecimal digits": {"1 " + strings.Repeat("0a", 32), []string{"not 32 bytes"}},
-		"a secret with a blank in it":    {"1 " + secretOf(1)[:9] + " " + secretOf(1)[9:], []string{"not 32 bytes"}},
-		"a secret of zeros":              {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 32)), []string{"all zeros"}},
-		"another word":                   {"1 " + secretOf(1) + " readonly", []string{"only receive-only is allowed"}},
-		"receive-only twice":             {"1 " + secretOf(1) + " receive-only receive-only", []string{"unexpected text after the secret"}},
-		"a number twice":                 {k1 + "1 " + secretOf(2), []string{"line 2: duplicate key 1"}},
-		"a secret twice":                 {k1 + sameSecret, []string{"line 2: key 2 has the same secret as key 1"}},
-		"17 keys":                        {seventeen.String(), []string{"line 17: key 17 exceeds the limit"}},
-		"all mistakes are told, by line": {"#\n1 x\n\n" + k2 + "x\n2 " + secretOf(3), []string{"line 2: ", "line 5: ", "line 6: "}},
-		"an empty file":                  {"", []string{"no key found"}},
-		"a file of comments":             {"# " + k1 + "\n#\n", []string{"no key found"}},
-		"a file of something else": {
+		"a secret without a number":         {secretOf(1), []string{"line 1: the line must start with a key number"}},
+		"number and secret swapped":         {secretOf(1) + " 1", []string{"line 1: the line must start with a key number"}},
+		"number 0":                          {"0 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
+		"number 256":                        {"256 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
+		"number -1":                         {"-1 " + secretOf(1), []string{"line 1: the line must start with a key number"}},
+		"a number without a secret":         {"1", []string{"line 1: key 1 has no secret"}},
+		"truncated secret":                  {"1 " + secretOf(1)[:40], []string{"line 1: the secret of key 1 is not 32 bytes"}},
+		"a secret of 31 bytes":              {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 31)), []string{"not 32 bytes"}},
+		"a secret of 33 bytes":              {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 33)), []string{"not 32 bytes"}},
+		"secret without padding":            {"1 " + strings.TrimRight(secretOf(1), "="), []string{"not 32 bytes"}},
+		"secret with nonzero trailing bits": {"1 " + secretOf(1)[:42] + "/=", []string{"not 32 bytes"}},
+		"a secret in hexadecimal digits":    {"1 " + strings.Repeat("0a", 32), []string{"not 32 bytes"}},
+		"secret with a space":               {"1 " + secretOf(1)[:9] + " " + secretOf(1)[9:], []string{"not 32 bytes"}},
+		"a secret of zeros":                 {"1 " + base64.StdEncoding.EncodeToString(make([]byte, 32)), []string{"all zeros"}},
+		"unknown option":                    {"1 " + secretOf(1) + " readonly", []string{"only receive-only is allowed"}},
+		"receive-only twice":                {"1 " + secretOf(1) + " receive-only receive-only", []string{"unexpected text after the secret"}},
+		"duplicate number":                  {k1 + "1 " + secretOf(2), []string{"line 2: duplicate key 1"}},
+		"duplicate secret":                  {k1 + sameSecret, []string{"line 2: key 2 has the same secret as key 1"}},
+		"17 keys":                           {seventeen.String(), []string{"line 17: key 17 exceeds the limit"}},
+		"all errors are reported by line":   {"#\n1 x\n\n" + k2 + "x\n2 " + secretOf(3), []string{"line 2: ", "line 5: ", "line 6: "}},
+		"an empty file":                     {"", []string{"no key found"}},
+		"a file of comments":                {"# " + k1 + "\n#\n", []string{"no key found"}},
+		"unrelated text file": {
 			strings.Repeat("a word\n", 1000), append(times("must start with a key number", 20), "line 21: too many errors"),
 		},
-		"a file that is all too long": {strings.Repeat("#", MaxKeyFile+1), []string{"larger than 65536 bytes"}},
-		"a picture":                   {"\x89PNG\r\n\x1a\n\x00\x00", []string{"line 1: ", "line 2: ", "line 3: "}},
+		"oversized file": {strings.Repeat("#", MaxKeyFile+1), []string{"larger than 65536 bytes"}},
+		"binary file":    {"\x89PNG\r\n\x1a\n\x00\x00", []string{"line 1: ", "line 2: ", "line 3: "}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			keys, err := ParseKeys([]byte(tc.file))
 			if keys != nil || err == nil {
-				t.Fatalf("%d keys, %v", len(keys), err)
+				t.Fatalf("got %d keys, error %v; want only an error", len(keys), err)
 			}
 			got := strings.Split(err.Error(), "\n")
 			if len(got) != len(tc.want) {
-				t.Fatalf("%d mistakes, want %d:\n%v", len(got), len(tc.want), err)
+				t.Fatalf("got %d errors, want %d:\n%v", len(got), len(tc.want), err)
 			}
 			for i, want := range tc.want {
 				if !strings.Contains(got[i], want) {
-					t.Errorf("%q, want something about %q", got[i], want)
+					t.Errorf("got %q, want it to contain %q", got[i], want)
 				}
 			}
-			showsNoWord(t, tc.file, err)
+			checkNoSecretInError(t, tc.file, err)
 		})
 	}
 }
@@ -123,8 +123,8 @@ func times(s string, n int) (list []string) {
 	return list
 }
 
-// showsNoWord fails if an error has a word of the file that may be a secret.
-func showsNoWord(t *testing.T, file string, err error) {
+// checkNoSecretInError fails the test if err contains a word from the file that could be a secret.
+func checkNoSecretInError(t *testing.T, file string, err error) {
 	t.Helper()
 	for word := range strings.FieldsSeq(file) {
 		if len(word) >= 20 && word != receiveOnlyWord && strings.Contains(err.Error(), word[:20]) {
@@ -137,7 +137,7 @@ func TestKeyFileErrorsHaveLineNumbers(t *testing.T) {
 	_, err := ParseKeys([]byte("# a comment\nx\n\n1\n"))
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
-		t.Fatalf("%T, want what errors.Join returns", err)
+		t.Fatalf("got %T, want an error from errors.Join", err)
 	}
 	var got []int
 	for _, err := range joined.Unwrap() {
@@ -177,7 +177,7 @@ func TestKeyLine(t *testing.T) {
 		k := NewKey(rapid.Uint8Min(1).Draw(rt, "number"))
 		k.ReceiveOnly = rapid.Bool().Draw(rt, "receive-only")
 		if got, err := ParseKeys([]byte(k.Line())); err != nil || len(got) != 1 || got[0] != k {
-			rt.Fatalf("%v, %v", got, err)
+			rt.Fatalf("round trip: got %v, %v", got, err)
 		}
 	})
 }
@@ -187,7 +187,7 @@ func TestNewKeysDiffer(t *testing.T) {
 	for range 100 {
 		k := NewKey(7)
 		if seen[k.Secret] || k.ID != 7 || k.ReceiveOnly {
-			t.Fatal("a new key is an old one, or none")
+			t.Fatal("NewKey returned a zero or repeated secret, or wrong fields")
 		}
 		seen[k.Secret] = true
 	}
@@ -205,17 +205,17 @@ func FuzzParseKeys(f *testing.F) {
 		keys, err := ParseKeys(b)
 		if err != nil {
 			if keys != nil {
-				t.Fatal("keys and an error")
+				t.Fatal("got both keys and an error")
 			}
-			showsNoWord(t, string(b), err)
+			checkNoSecretInError(t, string(b), err)
 			return
 		}
 		again, err := ParseKeys([]byte(lines(keys)))
 		if err != nil || !equalKeys(keys, again) {
-			t.Fatalf("%d keys, written and read again: %d, %v", len(keys), len(again), err)
+			t.Fatalf("round trip of %d keys: got %d, %v", len(keys), len(again), err)
 		}
 		if _, err := NewKeyring("web", keys, ReceiveOnly); err != nil {
-			t.Fatalf("keys of a good file make no keyring: %v", err)
+			t.Fatalf("NewKeyring rejects parsed keys: %v", err)
 		}
 	})
 }

@@ -24,14 +24,14 @@ func TestPrimaryKeySelection(t *testing.T) {
 		mode            Mode
 		newest, sealing uint8
 	}{
-		"the only key seals":                         {keysOf(1), Enforce, 1, 1},
-		"in mode permissive, too":                    {keysOf(1), Permissive, 1, 1},
-		"in mode receive-only none does":             {keysOf(1), ReceiveOnly, 1, 0},
-		"the highest number seals, not the last":     {keysOf(2, 9, 4), Enforce, 9, 9},
-		"one that is receive-only does not":          {[]Key{keyOf(1), receiveOnly(keyOf(2))}, Enforce, 1, 1},
-		"nor below the one that does":                {[]Key{receiveOnly(keyOf(1)), keyOf(2)}, Enforce, 2, 2},
-		"all receive-only are for mode receive-only": {[]Key{receiveOnly(keyOf(7))}, ReceiveOnly, 0, 0},
-		"numbers may go up to 255":                   {keysOf(254, 255), Permissive, 255, 255},
+		"enforce encrypts with the only key":          {keysOf(1), Enforce, 1, 1},
+		"permissive encrypts with the only key":       {keysOf(1), Permissive, 1, 1},
+		"receive-only mode does not encrypt":          {keysOf(1), ReceiveOnly, 1, 0},
+		"highest number wins regardless of order":     {keysOf(2, 9, 4), Enforce, 9, 9},
+		"higher receive-only key is skipped":          {[]Key{keyOf(1), receiveOnly(keyOf(2))}, Enforce, 1, 1},
+		"lower receive-only key is ignored":           {[]Key{receiveOnly(keyOf(1)), keyOf(2)}, Enforce, 2, 2},
+		"only receive-only keys in receive-only mode": {[]Key{receiveOnly(keyOf(7))}, ReceiveOnly, 0, 0},
+		"numbers may go up to 255":                    {keysOf(254, 255), Permissive, 255, 255},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := mustRing(t, "web", tc.mode, tc.keys...)
@@ -56,17 +56,17 @@ func TestNewKeyringRejects(t *testing.T) {
 		mode    Mode
 		want    string
 	}{
-		"no cluster":                      {"", keysOf(1), Enforce, "missing cluster name"},
-		"no mode":                         {"web", keysOf(1), 0, "mode 0"},
-		"mode 4":                          {"web", keysOf(1), 4, "mode 4"},
-		"no key":                          {"web", nil, Enforce, "no key"},
-		"number 0":                        {"web", keysOf(0, 1), Enforce, "key number must be"},
-		"a number twice":                  {"web", keysOf(1, 2, 1), Enforce, "duplicate key 1"},
-		"a secret twice":                  {"web", []Key{keyOf(1), same}, Enforce, "key 2 has the same secret as key 1"},
-		"a secret that nobody filled in":  {"web", []Key{{ID: 3}}, Enforce, "key 3 is all zeros"},
-		"17 keys":                         {"web", seventeen, Enforce, "key 17 exceeds the limit"},
-		"enforce with none that seals":    {"web", []Key{receiveOnly(keyOf(1))}, Enforce, "all keys are receive-only"},
-		"permissive with none that seals": {"web", []Key{receiveOnly(keyOf(1))}, Permissive, "all keys are receive-only"},
+		"no cluster":                             {"", keysOf(1), Enforce, "missing cluster name"},
+		"no mode":                                {"web", keysOf(1), 0, "mode 0"},
+		"mode 4":                                 {"web", keysOf(1), 4, "mode 4"},
+		"no key":                                 {"web", nil, Enforce, "no key"},
+		"number 0":                               {"web", keysOf(0, 1), Enforce, "key number must be"},
+		"duplicate number":                       {"web", keysOf(1, 2, 1), Enforce, "duplicate key 1"},
+		"duplicate secret":                       {"web", []Key{keyOf(1), same}, Enforce, "key 2 has the same secret as key 1"},
+		"zero secret":                            {"web", []Key{{ID: 3}}, Enforce, "key 3 is all zeros"},
+		"17 keys":                                {"web", seventeen, Enforce, "key 17 exceeds the limit"},
+		"enforce with only receive-only keys":    {"web", []Key{receiveOnly(keyOf(1))}, Enforce, "all keys are receive-only"},
+		"permissive with only receive-only keys": {"web", []Key{receiveOnly(keyOf(1))}, Permissive, "all keys are receive-only"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k, err := NewKeyring(tc.cluster, tc.keys, tc.mode)
@@ -86,7 +86,7 @@ func TestKeyringKeepsNoReferenceToTheKeys(t *testing.T) {
 		t.Errorf("newest %d; %s", k.Newest(), diff)
 	}
 	if again := mustRing(t, "web", Enforce, keysOf(3, 1)...); !cmp.Equal(before, again.Held()) {
-		t.Errorf("the same keys have other marks: %v, %v", before, again.Held())
+		t.Errorf("the same keys have different fingerprints: %v, %v", before, again.Held())
 	}
 }
 
@@ -94,16 +94,16 @@ func TestNoKeyring(t *testing.T) {
 	var k *Keyring
 	primary, all := k.MemberlistKeys()
 	if k.Mode() != 0 || k.Newest() != 0 || k.Sealing() != 0 || k.Held() != nil || primary != nil || all != nil {
-		t.Error("a nil keyring has something")
+		t.Error("a nil keyring returned nonzero values")
 	}
 	if got := k.AppendProof([]byte("as it was"), &Claim{}); string(got) != "as it was" {
-		t.Errorf("it proves something: %q", got)
+		t.Errorf("a nil keyring appended a signature: %q", got)
 	}
 	if _, _, err := k.CheckProof(mustLine(t, mustRing(t, "web", Enforce, keyOf(1)), &Claim{}), &Claim{}); err == nil {
-		t.Error("it believes something")
+		t.Error("a nil keyring accepted a signature")
 	}
 	if got := fmt.Sprint(k); got != "no keys" {
-		t.Errorf("it prints as %q", got)
+		t.Errorf("a nil keyring prints as %q, want \"no keys\"", got)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestDerivation holds what the package doc says of it, with HKDF called by hand.
+// TestDerivation derives the subkeys by hand with HKDF, following the package documentation.
 func TestDerivation(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1), keyOf(5), receiveOnly(keyOf(6)))
 	output := func(id uint8, info string, size int) []byte {
@@ -140,7 +140,7 @@ func TestDerivation(t *testing.T) {
 		marks = append(marks, node.KeyMark{ID: id, Mark: binary.BigEndian.Uint32(output(id, "backhand v1 mark", 4))})
 		members = append(members, output(id, "backhand v1 memberlist", 32))
 		if got := k.findKey(id).macKey; !bytes.Equal(got, output(id, "backhand v1 field", 32)) {
-			t.Errorf("field key %d is %x", id, got)
+			t.Errorf("key %d: wrong MAC key %x", id, got)
 		}
 	}
 	if diff := cmp.Diff(marks, k.Held()); diff != "" {
@@ -155,11 +155,11 @@ func TestDerivation(t *testing.T) {
 func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
 	primary, all := mustRing(t, "web", ReceiveOnly, receiveOnly(keyOf(1))).MemberlistKeys()
 	if primary != nil || len(all) != 1 {
-		t.Errorf("primary %x of %x, want none of one", primary, all)
+		t.Errorf("got primary %x and keys %x, want no primary and one key", primary, all)
 	}
-	// Even where nothing leaves sealed there is one, for the mode that comes next.
+	// Receive-only mode sends unencrypted, but has a primary key ready for the next mode.
 	if primary, _ = mustRing(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys(); len(primary) != 32 {
-		t.Errorf("primary %x", primary)
+		t.Errorf("got primary %x, want 32 bytes", primary)
 	}
 }
 
@@ -173,7 +173,8 @@ func TestSubkeysDifferByClusterAndPurpose(t *testing.T) {
 				"mark": binary.BigEndian.AppendUint32(nil, k.Held()[i].Mark),
 			} {
 				name := fmt.Sprintf("%s of key %d of %s", what, key.id, cluster)
-				// The mark would show if it were the beginning of something else.
+				// Compare four-byte prefixes, because the public fingerprint must not be a prefix
+				// of a secret subkey.
 				if before, ok := seen[string(b[:4])]; ok {
 					t.Errorf("%s and %s are the same", name, before)
 				}

@@ -20,12 +20,12 @@ func FuzzNote(f *testing.F) {
 		p := NewParser(web)
 		if err := p.ParseNote(b, nil, &n); err != nil {
 			if reason(err) == nil {
-				t.Fatalf("%v is none of the reasons", err)
+				t.Fatalf("error %v matches no known drop reason", err)
 			}
 			return
 		}
 		if err := NewParser(web).Parse(b, nil, new(Beat)); !IsNote(b) || !errors.Is(err, ErrMalformed) {
-			t.Fatalf("a note: %v; and a beat: %v", IsNote(b), err)
+			t.Fatalf("accepted note: got IsNote %v, Parse error %v; want true, ErrMalformed", IsNote(b), err)
 		}
 		if diff := cmp.Diff(&n, parsedNote(t, mustNote(t, &n, nil), nil)); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
@@ -33,7 +33,7 @@ func FuzzNote(f *testing.F) {
 	})
 }
 
-// FuzzNoteSealed: whatever comes that is sealed is refused, unless it is a note that was sealed with the key.
+// FuzzNoteSealed checks that only notes encrypted with the key are accepted.
 func FuzzNoteSealed(f *testing.F) {
 	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
 	genuine := map[string]bool{}
@@ -51,16 +51,16 @@ func FuzzNoteSealed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		switch err := NewParser(web).ParseNote(b, k, new(Note)); {
 		case err == nil && !genuine[string(b)]:
-			t.Fatalf("taken: %x", b)
+			t.Fatalf("accepted a forged note: %x", b)
 		case err != nil && genuine[string(b)]:
 			t.Fatal(err)
 		case err != nil && reason(err) == nil:
-			t.Fatalf("%v is none of the reasons", err)
+			t.Fatalf("error %v matches no known drop reason", err)
 		}
 	})
 }
 
-// FuzzNoteBody: a body that somebody with the key made up is read as if it were not sealed.
+// FuzzNoteBody checks that an arbitrary body parses the same with and without encryption.
 func FuzzNoteBody(f *testing.F) {
 	for _, name := range []string{"note", "note-full", "one-farm"} {
 		for _, b := range readGolden(f, filepath.Join("testdata", name+".hex")) {

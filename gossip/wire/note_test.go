@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// sampleNote returns a note that says so many bytes.
+// sampleNote returns a note with a payload of size bytes.
 func sampleNote(size int) *Note {
 	payload := make([]byte, size)
 	for i := range payload {
@@ -29,7 +29,7 @@ func mustNote(t testing.TB, n *Note, keys *Keyring) []byte {
 		t.Fatal(err)
 	}
 	if len(b) > MaxDatagram || !IsNote(b) {
-		t.Fatalf("%d bytes, a note: %v", len(b), IsNote(b))
+		t.Fatalf("got %d bytes, IsNote %v; want at most MaxDatagram, true", len(b), IsNote(b))
 	}
 	return b
 }
@@ -45,7 +45,7 @@ func parsedNote(t testing.TB, b []byte, keys *Keyring) *Note {
 }
 
 func TestGoldenNote(t *testing.T) {
-	enforce := func() *Keyring { return counted(mustRing(t, "web", Enforce, keysOf(1, 7)...)) }
+	enforce := func() *Keyring { return withCountingNonces(mustRing(t, "web", Enforce, keysOf(1, 7)...)) }
 	for name, tc := range map[string]struct {
 		note *Note
 		keys *Keyring
@@ -63,7 +63,7 @@ func TestGoldenNote(t *testing.T) {
 			}
 			want := readGolden(t, file)
 			if len(want) != 1 || !bytes.Equal(want[0], b) {
-				t.Errorf("the bytes of version 1 changed (see -update; say why in the commit): %x, want %x", b, want)
+				t.Errorf("the version 1 encoding changed (if intended, run with -update and explain in the commit): got %x, want %x", b, want)
 			}
 			sent := *tc.note
 			sent.Key = tc.keys.Sealing()
@@ -74,7 +74,7 @@ func TestGoldenNote(t *testing.T) {
 	}
 }
 
-// Places in the body of a note.
+// Offsets of a note's fields.
 const (
 	noteAt         = headerSize
 	noteIDAt       = noteAt + 1
@@ -83,7 +83,7 @@ const (
 	noteLengthAt   = noteSequenceAt + 8
 )
 
-// TestNoteAsDocumented takes one apart by hand, as the package doc says how.
+// TestNoteAsDocumented builds a note by hand, following the package documentation.
 func TestNoteAsDocumented(t *testing.T) {
 	n := sampleNote(300)
 	b := mustNote(t, n, nil)
@@ -99,11 +99,12 @@ func TestNoteAsDocumented(t *testing.T) {
 		t.Errorf("header %x, want %x", sealed[:headerSize], want)
 	}
 	if len(sealed) != len(b)+nonceSize+tagSize || bytes.Contains(sealed, n.Payload[:16]) {
-		t.Errorf("%d bytes, %d if not sealed", len(sealed), len(b))
+		t.Errorf("got %d bytes encrypted and %d plain, want a difference of nonce plus tag and a hidden payload", len(sealed), len(b))
 	}
 }
 
-// The header is proved with the rest, and the body of the one is malformed as the other.
+// The note flag is authenticated with the rest of the header, and neither body is valid as the
+// other.
 func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 	k := mustRing(t, "web", Permissive, keyOf(1))
 	turned := func(b []byte) []byte {
@@ -118,11 +119,11 @@ func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 		note []byte
 		want error
 	}{
-		"as it is":                           {plain, beat, ErrMalformed},
-		"sealed, as it is":                   {sealed, sealedBeat, ErrMalformed},
-		"with the flag of the other":         {turned(plain), turned(beat), ErrMalformed},
-		"the other, with its flag":           {turned(beat), turned(plain), ErrMalformed},
-		"sealed, with the flag of the other": {turned(sealed), turned(sealedBeat), ErrForged},
+		"unmodified":                        {plain, beat, ErrMalformed},
+		"encrypted and unmodified":          {sealed, sealedBeat, ErrMalformed},
+		"matching flag with the other body": {turned(plain), turned(beat), ErrMalformed},
+		"matching body with the other flag": {turned(beat), turned(plain), ErrMalformed},
+		"encrypted with a flipped flag":     {turned(sealed), turned(sealedBeat), ErrForged},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := NewParser(web)
@@ -135,7 +136,7 @@ func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 		})
 	}
 	if IsNote(beat) || IsNote(sealedBeat) || !IsNote(plain) || !IsNote(sealed) || IsNote(plain[:5]) || IsNote(nil) {
-		t.Error("IsNote tells them apart wrongly")
+		t.Error("IsNote misclassified a datagram")
 	}
 }
 
@@ -153,26 +154,26 @@ func TestParseNoteRejects(t *testing.T) {
 		change func([]byte) []byte
 		want   error
 	}{
-		"as it should be":         {func(b []byte) []byte { return b }, nil},
-		"something behind it":     {func(b []byte) []byte { return append(b, 1, 2, 3) }, nil},
-		"unknown flags":           {set(flagsOffset, 0xfe), nil},
-		"no bytes":                {cut(0), ErrSize},
-		"15 bytes":                {cut(15), ErrSize},
-		"1201 bytes":              {cut(1201), ErrSize},
-		"other magic":             {set(0, 'X'), ErrMagic},
-		"version 2":               {set(versionOffset, 2), ErrVersion},
-		"other cluster":           {set(clusterOffset, 0), ErrCluster},
-		"sealed":                  {set(flagsOffset, encryptedFlag|noteFlag, 7), ErrSeal},
-		"header longer than note": {set(lengthOffset, 255), ErrMalformed},
-		"header only":             {cut(headerSize), ErrMalformed},
-		"begins like a beat":      {set(noteAt, 1), ErrMalformed},
-		"id of zeros":             {set(noteIDAt, make([]byte, 16)...), ErrMalformed},
-		"boot that ends all":      {set(noteBootAt, 0, 1), ErrMalformed},
-		"sequence that ends all":  {set(noteSequenceAt, 0, 1), ErrMalformed},
-		"sequence 0":              {set(noteSequenceAt, make([]byte, 8)...), ErrMalformed},
-		"says nothing":            {set(noteLengthAt, 0, 0), ErrMalformed},
-		"says more than there is": {set(noteLengthAt, 0, 101), ErrMalformed},
-		"says 1025 bytes": {func(b []byte) []byte {
+		"valid":                               {func(b []byte) []byte { return b }, nil},
+		"trailing bytes":                      {func(b []byte) []byte { return append(b, 1, 2, 3) }, nil},
+		"unknown flags":                       {set(flagsOffset, 0xfe), nil},
+		"no bytes":                            {cut(0), ErrSize},
+		"15 bytes":                            {cut(15), ErrSize},
+		"1201 bytes":                          {cut(1201), ErrSize},
+		"other magic":                         {set(0, 'X'), ErrMagic},
+		"version 2":                           {set(versionOffset, 2), ErrVersion},
+		"other cluster":                       {set(clusterOffset, 0), ErrCluster},
+		"sealed":                              {set(flagsOffset, encryptedFlag|noteFlag, 7), ErrSeal},
+		"header longer than note":             {set(lengthOffset, 255), ErrMalformed},
+		"header only":                         {cut(headerSize), ErrMalformed},
+		"begins like a beat":                  {set(noteAt, 1), ErrMalformed},
+		"id of zeros":                         {set(noteIDAt, make([]byte, 16)...), ErrMalformed},
+		"boot too large":                      {set(noteBootAt, 0, 1), ErrMalformed},
+		"sequence too large":                  {set(noteSequenceAt, 0, 1), ErrMalformed},
+		"sequence 0":                          {set(noteSequenceAt, make([]byte, 8)...), ErrMalformed},
+		"empty payload":                       {set(noteLengthAt, 0, 0), ErrMalformed},
+		"payload length exceeds the datagram": {set(noteLengthAt, 0, 101), ErrMalformed},
+		"payload of 1025 bytes": {func(b []byte) []byte {
 			return append(set(noteLengthAt, 4, 1)(b), make([]byte, 925)...)
 		}, ErrMalformed},
 	} {
@@ -220,13 +221,13 @@ func TestNoteKeyModeMatrix(t *testing.T) {
 		key            uint8
 		want           error
 	}{
-		"without keys":                                 {nil, nil, 0, nil},
-		"who has no keys reads no sealed note":         {ring(Enforce, keyOf(1)), nil, 0, ErrSeal},
-		"who has the key does":                         {ring(Permissive, keyOf(1)), ring(ReceiveOnly, keyOf(1)), 1, nil},
-		"mode permissive takes any":                    {ring(ReceiveOnly, keyOf(1)), ring(Permissive, keyOf(1)), 0, nil},
-		"mode enforce takes only what is sealed":       {ring(ReceiveOnly, keyOf(1)), ring(Enforce, keyOf(1)), 0, ErrUnsealed},
-		"another secret of the same number":            {ring(Enforce, other), ring(Enforce, keyOf(1)), 0, ErrForged},
-		"a key that is held beside the one that seals": {ring(Enforce, keyOf(1)), ring(Enforce, keysOf(1, 2)...), 1, nil},
+		"without keys": {nil, nil, 0, nil},
+		"reader without keys rejects an encrypted note": {ring(Enforce, keyOf(1)), nil, 0, ErrSeal},
+		"reader with the key accepts it":                {ring(Permissive, keyOf(1)), ring(ReceiveOnly, keyOf(1)), 1, nil},
+		"permissive accepts an unencrypted note":        {ring(ReceiveOnly, keyOf(1)), ring(Permissive, keyOf(1)), 0, nil},
+		"enforce rejects an unencrypted note":           {ring(ReceiveOnly, keyOf(1)), ring(Enforce, keyOf(1)), 0, ErrUnsealed},
+		"different secret with the same key number":     {ring(Enforce, other), ring(Enforce, keyOf(1)), 0, ErrForged},
+		"an old key still decrypts":                     {ring(Enforce, keyOf(1)), ring(Enforce, keysOf(1, 2)...), 1, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var n Note
@@ -243,12 +244,12 @@ func TestAppendNoteRejects(t *testing.T) {
 		change func(*Note)
 		want   string
 	}{
-		"no id":                  {func(n *Note) { n.ID = node.ID{} }, "node id"},
-		"nothing to say":         {func(n *Note) { n.Payload = nil }, "0 bytes"},
-		"1025 bytes":             {func(n *Note) { n.Payload = make([]byte, MaxNote+1) }, "1025 bytes"},
-		"boot that ends all":     {func(n *Note) { n.Boot = MaxCounter }, "out of bounds"},
-		"sequence that ends all": {func(n *Note) { n.Sequence = MaxCounter }, "out of bounds"},
-		"sequence 0":             {func(n *Note) { n.Sequence = 0 }, "out of bounds"},
+		"no id":              {func(n *Note) { n.ID = node.ID{} }, "node id"},
+		"empty payload":      {func(n *Note) { n.Payload = nil }, "0 bytes"},
+		"1025 bytes":         {func(n *Note) { n.Payload = make([]byte, MaxNote+1) }, "1025 bytes"},
+		"boot too large":     {func(n *Note) { n.Boot = MaxCounter }, "out of bounds"},
+		"sequence too large": {func(n *Note) { n.Sequence = MaxCounter }, "out of bounds"},
+		"sequence 0":         {func(n *Note) { n.Sequence = 0 }, "out of bounds"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := sampleNote(10)
@@ -261,7 +262,7 @@ func TestAppendNoteRejects(t *testing.T) {
 	}
 	k := mustRing(t, "another", Enforce, keyOf(1))
 	if _, err := AppendNote(nil, sampleNote(10), web, k); err == nil || !strings.Contains(err.Error(), `"another"`) {
-		t.Errorf("the keys of another cluster: %v", err)
+		t.Errorf("with another cluster's keys: got %v, want an error that names it", err)
 	}
 }
 
@@ -278,7 +279,7 @@ func TestNoteRoundTrip(t *testing.T) {
 		before := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(rt, "before")
 		b, err := AppendNote(bytes.Clone(before), n, web, k)
 		if err != nil || !bytes.HasPrefix(b, before) {
-			rt.Fatalf("%v, %x in front, want %x", err, b[:len(before)], before)
+			rt.Fatalf("got error %v, prefix %x; want prefix %x", err, b[:len(before)], before)
 		}
 		n.Key = k.Sealing()
 		if diff := cmp.Diff(n, parsedNote(t, b[len(before):], k)); diff != "" {
@@ -300,7 +301,7 @@ func TestNotesAllocateNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}); got != 0 {
-			t.Errorf("%v allocations for a note that is written and read (keys: %v)", got, k)
+			t.Errorf("got %v allocations to encode and parse a note, want 0 (keys: %v)", got, k)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// request and response return claims with something in every field that they have.
+// request and response return claims with a value in every field that applies.
 func request() *Claim {
 	return &Claim{
 		Sender: node.ID{0xa1, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42, Method: []byte("GET"), Target: []byte("/a?b=c"),
@@ -36,12 +36,12 @@ func mustLine(t testing.TB, k *Keyring, c *Claim) string {
 	t.Helper()
 	line := string(k.AppendProof(nil, c))
 	if line == "" {
-		t.Fatal("no proof")
+		t.Fatal("AppendProof returned no signature")
 	}
 	return line
 }
 
-// TestProofAsDocumented makes a proof by hand, as the package doc says how.
+// TestProofAsDocumented computes a signature by hand, following the package documentation.
 func TestProofAsDocumented(t *testing.T) {
 	secret := keyOf(200).Secret
 	key, err := hkdf.Key(sha256.New, secret[:], []byte("web"), "backhand v1 field", 32)
@@ -50,8 +50,8 @@ func TestProofAsDocumented(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		claim *Claim
-		input string // hexadecimal digits between blanks, and texts between apostrophes
-		line  string // golden
+		input string // space-separated hex, with literal strings in single quotes
+		line  string // expected prefix
 	}{
 		"a request": {
 			request(),
@@ -92,13 +92,14 @@ func TestProofAsDocumented(t *testing.T) {
 				t.Errorf("%q, want %q", got, want)
 			}
 			if got := k.AppendProof([]byte("before "), tc.claim); string(got) != "before "+want {
-				t.Errorf("behind something else: %q", got)
+				t.Errorf("with a prefix: got %q", got)
 			}
 		})
 	}
 }
 
-// TestGoldenProof holds the bytes of version 1: agents of different age must believe one another.
+// TestGoldenProof pins the version 1 signatures, because agents of different versions must accept
+// each other's.
 func TestGoldenProof(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 7)...)
 	for want, c := range map[string]*Claim{
@@ -108,12 +109,12 @@ func TestGoldenProof(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 		if boot, sequence, err := k.CheckProof(want, c); err != nil || boot != c.Boot || sequence != c.Sequence {
-			t.Errorf("%d, %d, %v", boot, sequence, err)
+			t.Errorf("CheckProof = %d, %d, %v; want the claim's boot and sequence", boot, sequence, err)
 		}
 	}
 }
 
-// Made with another implementation of HKDF and HMAC.
+// These were computed with another implementation of HKDF and HMAC.
 const (
 	goldenRequest  = "v1 7 1790000000000 42 3b6ioADnLX-iOFpJFx3LVg"
 	goldenResponse = "v1 7 1790000000000 42 waawhNjBaw-KuxaUPe9laQ"
@@ -126,34 +127,34 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 	by1, by2 := ring(Enforce, keyOf(1)), ring(Enforce, keyOf(2))
 	for name, tc := range map[string]struct {
 		sender, checker *Keyring
-		want            string // part of the error; "" if it is believed
+		want            string // substring of the error; empty if accepted
 	}{
-		"who has the key believes":                        {by1, ring(Enforce, keyOf(1)), ""},
-		"in mode permissive, too":                         {by1, ring(Permissive, keyOf(1)), ""},
-		"in mode receive-only, too":                       {by1, ring(ReceiveOnly, keyOf(1)), ""},
-		"mode permissive proves":                          {ring(Permissive, keyOf(1)), by1, ""},
-		"mode receive-only does not":                      {ring(ReceiveOnly, keyOf(1)), by1, "missing signature"},
-		"who has no keys does not":                        {nil, by1, "missing signature"},
-		"who has no keys does not believe":                {by1, nil, "key 1, which this agent does not have"},
-		"an old key is believed as long as it is held":    {by1, ring(Enforce, keysOf(1, 2)...), ""},
-		"a new key is believed before it seals":           {by2, ring(Enforce, keyOf(1), receiveOnly(keyOf(2))), ""},
-		"a key that is not held is not believed":          {by2, by1, "key 2, which this agent does not have"},
-		"nor another secret of the same number":           {ring(Enforce, other), by1, "invalid signature"},
-		"nor where that is held under another number":     {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), "invalid signature"},
-		"nor a key of another cluster of the same secret": {by1, mustRing(t, "web2", Enforce, keyOf(1)), "invalid signature"},
+		"enforce accepts a signature":               {by1, ring(Enforce, keyOf(1)), ""},
+		"permissive accepts a signature":            {by1, ring(Permissive, keyOf(1)), ""},
+		"receive-only accepts a signature":          {by1, ring(ReceiveOnly, keyOf(1)), ""},
+		"permissive sender signs":                   {ring(Permissive, keyOf(1)), by1, ""},
+		"receive-only sender does not sign":         {ring(ReceiveOnly, keyOf(1)), by1, "missing signature"},
+		"sender without keys does not sign":         {nil, by1, "missing signature"},
+		"checker without keys rejects a signature":  {by1, nil, "key 1, which this agent does not have"},
+		"an old key is still accepted":              {by1, ring(Enforce, keysOf(1, 2)...), ""},
+		"a receive-only key is accepted":            {by2, ring(Enforce, keyOf(1), receiveOnly(keyOf(2))), ""},
+		"unknown key":                               {by2, by1, "key 2, which this agent does not have"},
+		"different secret with the same key number": {ring(Enforce, other), by1, "invalid signature"},
+		"right secret under a different key number": {ring(Enforce, other), ring(Enforce, keysOf(1, 99)...), "invalid signature"},
+		"same key in another cluster":               {by1, mustRing(t, "web2", Enforce, keyOf(1)), "invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			line := string(tc.sender.AppendProof(nil, request()))
 			c := request()
-			c.Boot, c.Sequence = 0, 0 // are not read
+			c.Boot, c.Sequence = 0, 0 // CheckProof ignores these fields
 			boot, sequence, err := tc.checker.CheckProof(line, c)
 			switch {
 			case tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)):
 				t.Errorf("%v, want an error about %q", err, tc.want)
 			case tc.want != "" && (boot != 0 || sequence != 0):
-				t.Errorf("boot %d and sequence %d of what is not believed", boot, sequence)
+				t.Errorf("got boot %d and sequence %d for a rejected signature, want zeros", boot, sequence)
 			case tc.want == "" && (err != nil || boot != request().Boot || sequence != 42):
-				t.Errorf("%d, %d, %v", boot, sequence, err)
+				t.Errorf("CheckProof = %d, %d, %v; want the signed boot and sequence", boot, sequence, err)
 			}
 		})
 	}
@@ -162,23 +163,23 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 func TestTamperedClaimIsRejected(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	for name, change := range map[string]func(*Claim){
-		"as a response":                     func(c *Claim) { c.Response = true },
-		"in another name":                   func(c *Claim) { c.Sender[15]++ },
-		"by another method":                 func(c *Claim) { c.Method = []byte("POST") },
-		"by no method":                      func(c *Claim) { c.Method = nil },
-		"of another target":                 func(c *Claim) { c.Target = []byte("/a?b=d") },
-		"of a target in capitals":           func(c *Claim) { c.Target = []byte("/A?b=c") },
-		"with another hop":                  func(c *Claim) { c.Hop = []byte(strings.Replace(string(c.Hop), "web", "pay", 1)) },
-		"without a hop":                     func(c *Claim) { c.Hop = nil },
-		"with another limit":                func(c *Claim) { c.Limit = []byte("4") },
-		"without a limit":                   func(c *Claim) { c.Limit = nil },
-		"with a load":                       func(c *Claim) { c.Load = []byte("1 8 25.5") },
-		"with a refusal":                    func(c *Claim) { c.Refused = []byte("busy") },
-		"the hop moved to the limit":        func(c *Claim) { c.Hop, c.Limit = nil, append(c.Hop, c.Limit...) },
-		"a byte moved to the field before":  func(c *Claim) { c.Hop, c.Limit = append(c.Hop, c.Limit[0]), nil },
-		"a byte moved to the target":        func(c *Claim) { c.Method, c.Target = []byte("GE"), []byte("T/a?b=c") },
-		"hop and limit in each other's way": func(c *Claim) { c.Hop, c.Limit = c.Limit, c.Hop },
-		"with a blank behind":               func(c *Claim) { c.Limit = []byte("3 ") },
+		"as a response":                    func(c *Claim) { c.Response = true },
+		"different sender":                 func(c *Claim) { c.Sender[15]++ },
+		"different method":                 func(c *Claim) { c.Method = []byte("POST") },
+		"no method":                        func(c *Claim) { c.Method = nil },
+		"different target":                 func(c *Claim) { c.Target = []byte("/a?b=d") },
+		"target in different case":         func(c *Claim) { c.Target = []byte("/A?b=c") },
+		"with another hop":                 func(c *Claim) { c.Hop = []byte(strings.Replace(string(c.Hop), "web", "pay", 1)) },
+		"without a hop":                    func(c *Claim) { c.Hop = nil },
+		"with another limit":               func(c *Claim) { c.Limit = []byte("4") },
+		"without a limit":                  func(c *Claim) { c.Limit = nil },
+		"with a load":                      func(c *Claim) { c.Load = []byte("1 8 25.5") },
+		"with a refusal":                   func(c *Claim) { c.Refused = []byte("busy") },
+		"the hop moved to the limit":       func(c *Claim) { c.Hop, c.Limit = nil, append(c.Hop, c.Limit...) },
+		"a byte moved to the field before": func(c *Claim) { c.Hop, c.Limit = append(c.Hop, c.Limit[0]), nil },
+		"a byte moved to the target":       func(c *Claim) { c.Method, c.Target = []byte("GE"), []byte("T/a?b=c") },
+		"hop and limit swapped":            func(c *Claim) { c.Hop, c.Limit = c.Limit, c.Hop },
+		"trailing space":                   func(c *Claim) { c.Limit = []byte("3 ") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := request()
@@ -193,7 +194,7 @@ func TestTamperedClaimIsRejected(t *testing.T) {
 	line := mustLine(t, k, c)
 	c.Load, c.Refused = c.Refused, c.Load
 	if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
-		t.Errorf("load and refusal of a response changed places: %v, want %v", err, errInvalidSignature)
+		t.Errorf("load and refusal swapped: got %v, want %v", err, errInvalidSignature)
 	}
 }
 
@@ -212,43 +213,43 @@ func TestCheckProofRejectsLines(t *testing.T) {
 		line string
 		want error
 	}{
-		"as it should be":           {line, nil},
-		"none":                      {"", errNoSignature},
-		"a blank":                   {" ", errMalformedSignature},
-		"version 2":                 {with(0, "v2"), errMalformedSignature},
-		"no version":                {strings.Join(words[1:], " "), errMalformedSignature},
-		"a blank in front":          {" " + line, errMalformedSignature},
-		"a blank behind":            {line + " ", errMalformedSignature},
-		"two blanks":                {strings.Replace(line, " ", "  ", 1), errMalformedSignature},
-		"a tab":                     {strings.Replace(line, " ", "\t", 1), errMalformedSignature},
-		"a word more":               {line + " x", errMalformedSignature},
-		"a word less":               {strings.Join(words[:4], " "), errMalformedSignature},
-		"key 0":                     {with(1, "0"), errMalformedSignature},
-		"key 256":                   {with(1, "256"), errMalformedSignature},
-		"key 268, 12 in a byte":     {with(1, "268"), errMalformedSignature},
-		"key with a zero in front":  {with(1, "012"), errMalformedSignature},
-		"key with a sign":           {with(1, "+12"), errMalformedSignature},
-		"key in words":              {with(1, "twelve"), errMalformedSignature},
-		"no key":                    {with(1, ""), errMalformedSignature},
-		"the other key":             {with(1, "1"), errInvalidSignature},
-		"boot one later":            {with(2, "1790000000001"), errInvalidSignature},
-		"boot with a zero in front": {with(2, "0"+words[2]), errMalformedSignature},
-		"boot in hexadecimal":       {with(2, "0x1"), errMalformedSignature},
-		"boot that ends all":        {with(2, "281474976710656"), errMalformedSignature},
-		"boot above all":            {with(2, "18446744073709551616"), errMalformedSignature},
-		"sequence one later":        {with(3, "43"), errInvalidSignature},
-		"sequence below 0":          {with(3, "-1"), errMalformedSignature},
-		"sequence in digits with _": {with(3, "4_2"), errMalformedSignature},
-		"sequence that ends all":    {with(3, "281474976710656"), errMalformedSignature},
-		"boot and sequence swapped": {strings.Join([]string{"v1", "12", "42", words[2], mac}, " "), errInvalidSignature},
-		"no mac":                    {with(4, ""), errMalformedSignature},
-		"mac of 21 characters":      {with(4, mac[:21]), errMalformedSignature},
-		"mac of 23 characters":      {with(4, mac+"A"), errMalformedSignature},
-		"mac with padding":          {with(4, mac+"=="), errMalformedSignature},
-		"mac of another letter":     {with(4, other(mac[0])+mac[1:]), errInvalidSignature},
-		"mac whose last bits are 1": {with(4, mac[:21]+next(mac[21])), errInvalidSignature},
-		"mac of zeros":              {with(4, strings.Repeat("A", 22)), errInvalidSignature},
-		"a line all too long":       {line + strings.Repeat("A", 1<<20), errMalformedSignature},
+		"valid":                          {line, nil},
+		"none":                           {"", errNoSignature},
+		"only a space":                   {" ", errMalformedSignature},
+		"version 2":                      {with(0, "v2"), errMalformedSignature},
+		"no version":                     {strings.Join(words[1:], " "), errMalformedSignature},
+		"leading space":                  {" " + line, errMalformedSignature},
+		"trailing space":                 {line + " ", errMalformedSignature},
+		"double space":                   {strings.Replace(line, " ", "  ", 1), errMalformedSignature},
+		"a tab":                          {strings.Replace(line, " ", "\t", 1), errMalformedSignature},
+		"extra field":                    {line + " x", errMalformedSignature},
+		"missing field":                  {strings.Join(words[:4], " "), errMalformedSignature},
+		"key 0":                          {with(1, "0"), errMalformedSignature},
+		"key 256":                        {with(1, "256"), errMalformedSignature},
+		"key 268 wraps to 12":            {with(1, "268"), errMalformedSignature},
+		"key with a leading zero":        {with(1, "012"), errMalformedSignature},
+		"key with a sign":                {with(1, "+12"), errMalformedSignature},
+		"key in words":                   {with(1, "twelve"), errMalformedSignature},
+		"no key":                         {with(1, ""), errMalformedSignature},
+		"the other key":                  {with(1, "1"), errInvalidSignature},
+		"boot one later":                 {with(2, "1790000000001"), errInvalidSignature},
+		"boot with a leading zero":       {with(2, "0"+words[2]), errMalformedSignature},
+		"boot in hexadecimal":            {with(2, "0x1"), errMalformedSignature},
+		"boot too large":                 {with(2, "281474976710656"), errMalformedSignature},
+		"boot overflows":                 {with(2, "18446744073709551616"), errMalformedSignature},
+		"sequence one later":             {with(3, "43"), errInvalidSignature},
+		"sequence below 0":               {with(3, "-1"), errMalformedSignature},
+		"sequence with an underscore":    {with(3, "4_2"), errMalformedSignature},
+		"sequence too large":             {with(3, "281474976710656"), errMalformedSignature},
+		"boot and sequence swapped":      {strings.Join([]string{"v1", "12", "42", words[2], mac}, " "), errInvalidSignature},
+		"no mac":                         {with(4, ""), errMalformedSignature},
+		"mac of 21 characters":           {with(4, mac[:21]), errMalformedSignature},
+		"mac of 23 characters":           {with(4, mac+"A"), errMalformedSignature},
+		"mac with padding":               {with(4, mac+"=="), errMalformedSignature},
+		"mac with a changed character":   {with(4, other(mac[0])+mac[1:]), errInvalidSignature},
+		"mac with nonzero trailing bits": {with(4, mac[:21]+next(mac[21])), errInvalidSignature},
+		"mac of zeros":                   {with(4, strings.Repeat("A", 22)), errInvalidSignature},
+		"oversized line":                 {line + strings.Repeat("A", 1<<20), errMalformedSignature},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, _, err := k.CheckProof(tc.line, c); !errors.Is(err, tc.want) {
@@ -258,7 +259,7 @@ func TestCheckProofRejectsLines(t *testing.T) {
 	}
 }
 
-// other returns another character of base64url.
+// other returns a base64url character that differs from c.
 func other(c byte) string {
 	if c == 'A' {
 		return "B"
@@ -266,13 +267,14 @@ func other(c byte) string {
 	return "A"
 }
 
-// next returns the character of base64url whose value is one greater: the last four bits of a MAC's last character are 0.
+// next returns the base64url character after c. For a MAC's last character, that changes only the
+// four unused bits.
 func next(c byte) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return alphabet[strings.IndexByte(alphabet, c)+1:][:1]
 }
 
-// TestSignatureWithMaximumValues: the longest numbers are those that fit.
+// The largest valid numbers produce a signature of exactly maxSignatureLen.
 func TestSignatureWithMaximumValues(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(255))
 	c := request()
@@ -282,15 +284,15 @@ func TestSignatureWithMaximumValues(t *testing.T) {
 		t.Errorf("%d bytes, want %d", len(line), maxSignatureLen)
 	}
 	if boot, sequence, err := k.CheckProof(line, c); boot != c.Boot || sequence != c.Sequence || err != nil {
-		t.Errorf("%d, %d, %v", boot, sequence, err)
+		t.Errorf("CheckProof = %d, %d, %v; want the claim's boot and sequence", boot, sequence, err)
 	}
 	c.Boot = math.MaxUint64
 	if _, _, err := k.CheckProof(mustLine(t, k, c), c); !errors.Is(err, errMalformedSignature) {
-		t.Errorf("a boot that none has: %v, want %v", err, errMalformedSignature)
+		t.Errorf("boot out of range: got %v, want %v", err, errMalformedSignature)
 	}
 }
 
-// TestClaimEncodingIsUnambiguous: whatever is put where, only the same claim has the same input.
+// A signature is valid for a claim only if all its fields are equal to those that were signed.
 func TestClaimEncodingIsUnambiguous(t *testing.T) {
 	drawClaim := func(rt *rapid.T) (c Claim) {
 		c.Response = rapid.Bool().Draw(rt, "response")
@@ -321,15 +323,15 @@ func TestProofsAllocateNothing(t *testing.T) {
 	changed := *c
 	changed.Target = []byte("/b")
 	for name, f := range map[string]func(){
-		"making one": func() { buf = k.AppendProof(buf[:0], c) },
-		"checking one that holds": func() {
+		"sign": func() { buf = k.AppendProof(buf[:0], c) },
+		"verify valid": func() {
 			if _, _, err := k.CheckProof(line, c); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"checking one that does not": func() {
+		"verify invalid": func() {
 			if _, _, err := k.CheckProof(line, &changed); err == nil {
-				t.Fatal("it holds")
+				t.Fatal("an invalid signature was accepted")
 			}
 		},
 	} {
@@ -341,7 +343,7 @@ func TestProofsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestHugeMACInputIsNotPooled: memory for the longest request is not kept for all that follow.
+// The buffer for one huge request must not stay in the pool.
 func TestHugeMACInputIsNotPooled(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	huge := request()
@@ -374,21 +376,21 @@ func FuzzCheckProof(f *testing.F) {
 		copy(c.Sender[:], sender)
 		boot, sequence, err := k.CheckProof(line, c)
 		if err == nil {
-			// Nobody but us can have made it, so it is the line that we would make, with the key that it names.
+			// An accepted line must equal the one that we would produce with the key that it names.
 			c.Boot, c.Sequence = boot, sequence
 			id := uint8(0)
 			if _, err := fmt.Sscanf(line, "v1 %d ", &id); err != nil {
 				t.Fatal(err)
 			}
 			if want := mustLine(t, mustRing(t, "web", Enforce, keyOf(id)), c); line != want {
-				t.Fatalf("%q is believed, want %q", line, want)
+				t.Fatalf("accepted %q, want %q", line, want)
 			}
 			return
 		}
 		if boot != 0 || sequence != 0 || strings.Contains(err.Error(), "\n") {
-			t.Fatalf("%d, %d, %q", boot, sequence, err)
+			t.Fatalf("got %d, %d, %q; want zeros and a one-line error", boot, sequence, err)
 		}
-		// And our own is believed, whatever the claim is.
+		// Our own signature is accepted for any claim.
 		c.Boot, c.Sequence = 1, uint64(len(line))
 		if _, _, err := k.CheckProof(mustLine(t, k, c), c); err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/node"
 )
 
-var update = flag.Bool("update", false, "write the golden datagrams anew")
+var update = flag.Bool("update", false, "rewrite the golden datagrams")
 
 var web = HashCluster("web")
 
@@ -29,15 +29,15 @@ func TestGolden(t *testing.T) {
 		"one-farm":    sample("web"),
 		"pure-front":  sample(),
 		"leaving":     left,
-		"sixty-four":  fullHouse(),
+		"sixty-four":  largestNode(),
 		"three-farms": sample("web", "reports", "\x00\xff"),
 
 		"labels":            labelled(sample("web"), node.Label{Key: "gpu"}, node.Label{Key: "rack", Value: "r1"}),
 		"labels-pure-front": labelled(sample(), node.Label{Key: "\x00\xff", Value: "<b>\n"}),
-		"labels-sixty-four": labelled(fullHouse(), mostLabels()...),
+		"labels-sixty-four": labelled(largestNode(), maxLabels()...),
 
-		"keys":            holding(sample("web"), marksOf(1, 2, 255)),
-		"keys-sixty-four": holding(labelled(fullHouse(), mostLabels()...), mostMarks()),
+		"keys":            withKeys(sample("web"), marksOf(1, 2, 255)),
+		"keys-sixty-four": withKeys(labelled(largestNode(), maxLabels()...), maxMarks()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".hex")
@@ -47,9 +47,9 @@ func TestGolden(t *testing.T) {
 			}
 			want := readGolden(t, file)
 			if diff := cmp.Diff(want, parts); diff != "" {
-				t.Errorf("the bytes of version 1 changed (see -update; say why in the commit):\n%s", diff)
+				t.Errorf("the version 1 encoding changed (if intended, run with -update and explain in the commit):\n%s", diff)
 			}
-			if diff := cmp.Diff(*n, whole(t, want), byValue); diff != "" {
+			if diff := cmp.Diff(*n, parseAll(t, want), byValue); diff != "" {
 				t.Errorf("read back: -sent +got\n%s", diff)
 			}
 		})
@@ -57,7 +57,7 @@ func TestGolden(t *testing.T) {
 }
 
 func TestOneFarmAlwaysFits(t *testing.T) {
-	n := fullHouse()
+	n := largestNode()
 	parts := mustAppend(t, n)
 	for _, b := range parts {
 		var beat Beat
@@ -66,31 +66,31 @@ func TestOneFarmAlwaysFits(t *testing.T) {
 		}
 	}
 	n.Services = n.Services[:1]
-	n.Labels = mostLabels()
+	n.Labels = maxLabels()
 	if got := len(mustAppend(t, n)); got != 1 {
-		t.Errorf("a node with one farm and 480 bytes of labels, all names as long as may be, makes %d parts", got)
+		t.Errorf("one farm, 480 bytes of labels and the longest names: got %d parts, want 1", got)
 	}
 }
 
 func TestAppendReusesBuffers(t *testing.T) {
-	n := labelled(fullHouse(), mostLabels()...)
+	n := labelled(largestNode(), maxLabels()...)
 	parts := mustAppend(t, n)
-	want := whole(t, parts)
+	want := parseAll(t, parts)
 	if got := testing.AllocsPerRun(100, func() {
 		var err error
 		if parts, err = Append(parts[:0], n, web, nil); err != nil {
 			t.Fatal(err)
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations a beat, want 0", got)
+		t.Errorf("got %v allocations per beat, want 0", got)
 	}
-	if diff := cmp.Diff(want, whole(t, parts), byValue); diff != "" {
+	if diff := cmp.Diff(want, parseAll(t, parts), byValue); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func TestParseAllocatesNothingForKnownStrings(t *testing.T) {
-	a, b := mustAppend(t, sample("web", "reports"))[0], mustAppend(t, labelled(fullHouse(), mostLabels()...))[0]
+	a, b := mustAppend(t, sample("web", "reports"))[0], mustAppend(t, labelled(largestNode(), maxLabels()...))[0]
 	p, beat := NewParser(web), Beat{}
 	parse := func() {
 		for _, datagram := range [][]byte{a, b} {
@@ -100,7 +100,7 @@ func TestParseAllocatesNothingForKnownStrings(t *testing.T) {
 		}
 	}
 	if got := testing.AllocsPerRun(100, parse); got != 0 {
-		t.Errorf("%v allocations for beats of two nodes by turns, want 0", got)
+		t.Errorf("got %v allocations for alternating beats of two nodes, want 0", got)
 	}
 }
 
@@ -111,16 +111,16 @@ func TestInternedStringsAreBounded(t *testing.T) {
 		n.Name = fmt.Sprintf("made-up-%d", i)
 		var beat Beat
 		if err := p.Parse(mustAppend(t, n)[0], nil, &beat); err != nil || beat.Node.Name != n.Name {
-			t.Fatalf("%q, %v", beat.Node.Name, err)
+			t.Fatalf("got name %q, error %v; want %q", beat.Node.Name, err, n.Name)
 		}
 		if len(p.interned) > maxInternedStrings {
-			t.Fatalf("%d names are remembered, want at most %d", len(p.interned), maxInternedStrings)
+			t.Fatalf("%d names are interned, want at most %d", len(p.interned), maxInternedStrings)
 		}
 	}
 }
 
 func TestParseKeepsNoReference(t *testing.T) {
-	n := labelled(sample("web"), mostLabels()...)
+	n := labelled(sample("web"), maxLabels()...)
 	b := mustAppend(t, n)[0]
 	var beat Beat
 	if err := NewParser(web).Parse(b, nil, &beat); err != nil {
@@ -130,7 +130,7 @@ func TestParseKeepsNoReference(t *testing.T) {
 		b[i] = 0xee
 	}
 	if diff := cmp.Diff(*n, beat.Node, byValue); diff != "" {
-		t.Errorf("the beat changed with the buffer:\n%s", diff)
+		t.Errorf("overwriting the datagram changed the parsed beat:\n%s", diff)
 	}
 }
 
@@ -139,32 +139,32 @@ func TestAppendRejects(t *testing.T) {
 		change func(*node.Node)
 		want   string
 	}{
-		"no id":                    {func(n *node.Node) { n.ID = node.ID{} }, "node id"},
-		"name of 256 bytes":        {func(n *node.Node) { n.Name = strings.Repeat("n", 256) }, "256 bytes"},
-		"zone of 33 bytes":         {func(n *node.Node) { n.Zone = strings.Repeat("z", 33) }, "33 bytes"},
-		"no address":               {func(n *node.Node) { n.Addr = netip.AddrPort{} }, "address and port"},
-		"address of everybody":     {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("0.0.0.0:80") }, "address and port"},
-		"group as address":         {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("239.1.1.1:80") }, "address and port"},
-		"address with zone":        {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("[fe80::1%eth0]:80") }, "address and port"},
-		"no port":                  {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("10.1.1.1:0") }, "address and port"},
-		"no state":                 {func(n *node.Node) { n.State = 0 }, "state 0"},
-		"no versions":              {func(n *node.Node) { n.VersionMin = 0 }, "version range 0 to 1"},
-		"interval of 99 ms":        {func(n *node.Node) { n.Interval = 99 * time.Millisecond }, "99ms"},
-		"interval of an hour":      {func(n *node.Node) { n.Interval = time.Hour }, "1h0m0s"},
-		"farm without a name":      {func(n *node.Node) { n.Services[0].Farm = "" }, `farm ""`},
-		"farm name of 33 bytes":    {func(n *node.Node) { n.Services[0].Farm = strings.Repeat("f", 33) }, "1 to 32 bytes"},
-		"farm that is there twice": {func(n *node.Node) { n.Services = append(n.Services, n.Services[0]) }, "duplicate farm"},
-		"65 farms":                 {func(n *node.Node) { n.Services = sample(farms(65)...).Services }, "65 farms"},
-		"17 labels":                {func(n *node.Node) { n.Labels = labelsOf(17, 2, 0) }, "more than 16 labels"},
-		"label without a key":      {func(n *node.Node) { n.Labels = []node.Label{{Value: "r1"}} }, "without a key"},
-		"key of 33 bytes":          {func(n *node.Node) { n.Labels = labelsOf(1, 33, 0) }, "more than 32 bytes"},
-		"value of 33 bytes":        {func(n *node.Node) { n.Labels = labelsOf(1, 2, 33) }, "more than 32 bytes"},
+		"no id":                 {func(n *node.Node) { n.ID = node.ID{} }, "node id"},
+		"name of 256 bytes":     {func(n *node.Node) { n.Name = strings.Repeat("n", 256) }, "256 bytes"},
+		"zone of 33 bytes":      {func(n *node.Node) { n.Zone = strings.Repeat("z", 33) }, "33 bytes"},
+		"no address":            {func(n *node.Node) { n.Addr = netip.AddrPort{} }, "address and port"},
+		"unspecified address":   {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("0.0.0.0:80") }, "address and port"},
+		"multicast address":     {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("239.1.1.1:80") }, "address and port"},
+		"address with zone":     {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("[fe80::1%eth0]:80") }, "address and port"},
+		"no port":               {func(n *node.Node) { n.Addr = netip.MustParseAddrPort("10.1.1.1:0") }, "address and port"},
+		"no state":              {func(n *node.Node) { n.State = 0 }, "state 0"},
+		"no versions":           {func(n *node.Node) { n.VersionMin = 0 }, "version range 0 to 1"},
+		"interval of 99 ms":     {func(n *node.Node) { n.Interval = 99 * time.Millisecond }, "99ms"},
+		"interval of an hour":   {func(n *node.Node) { n.Interval = time.Hour }, "1h0m0s"},
+		"farm without a name":   {func(n *node.Node) { n.Services[0].Farm = "" }, `farm ""`},
+		"farm name of 33 bytes": {func(n *node.Node) { n.Services[0].Farm = strings.Repeat("f", 33) }, "1 to 32 bytes"},
+		"duplicate farm":        {func(n *node.Node) { n.Services = append(n.Services, n.Services[0]) }, "duplicate farm"},
+		"65 farms":              {func(n *node.Node) { n.Services = sample(farms(65)...).Services }, "65 farms"},
+		"17 labels":             {func(n *node.Node) { n.Labels = labelsOf(17, 2, 0) }, "more than 16 labels"},
+		"label without a key":   {func(n *node.Node) { n.Labels = []node.Label{{Value: "r1"}} }, "without a key"},
+		"key of 33 bytes":       {func(n *node.Node) { n.Labels = labelsOf(1, 33, 0) }, "more than 32 bytes"},
+		"value of 33 bytes":     {func(n *node.Node) { n.Labels = labelsOf(1, 2, 33) }, "more than 32 bytes"},
 		"481 bytes of labels": {func(n *node.Node) {
-			n.Labels = mostLabels()
+			n.Labels = maxLabels()
 			n.Labels[15].Value += "x"
 		}, "more than 480 bytes"},
-		"label that is there twice": {func(n *node.Node) { n.Labels = []node.Label{{Key: "a"}, {Key: "a"}} }, "duplicate label keys"},
-		"labels out of order":       {func(n *node.Node) { n.Labels = []node.Label{{Key: "b"}, {Key: "a"}} }, "unsorted"},
+		"duplicate label":     {func(n *node.Node) { n.Labels = []node.Label{{Key: "a"}, {Key: "a"}} }, "duplicate label keys"},
+		"labels out of order": {func(n *node.Node) { n.Labels = []node.Label{{Key: "b"}, {Key: "a"}} }, "unsorted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := sample("web")
@@ -195,12 +195,12 @@ func TestAppendClampsMetrics(t *testing.T) {
 	s = &want.Services[0]
 	s.Why, s.Workers, s.Busy, s.ServeTime = strings.Repeat("w", 64), 0, maxCount, math.MaxUint32*time.Microsecond
 	s.Mu = 0
-	if diff := cmp.Diff(*want, whole(t, mustAppend(t, n)), byValue); diff != "" {
+	if diff := cmp.Diff(*want, parseAll(t, mustAppend(t, n)), byValue); diff != "" {
 		t.Errorf("-want +got\n%s", diff)
 	}
 }
 
-// Places in the datagram of sample("web"), whose address is of IPv4.
+// Offsets in the datagram of sample("web"), which has an IPv4 address.
 const (
 	body     = headerSize
 	nodeAt   = body + 4
@@ -226,36 +226,36 @@ func TestParseRejects(t *testing.T) {
 		change func([]byte) []byte
 		want   error
 	}{
-		"no bytes":                  {size(0), ErrSize},
-		"1 byte":                    {size(1), ErrSize},
-		"15 bytes":                  {size(15), ErrSize},
-		"1201 bytes":                {size(1201), ErrSize},
-		"65507 bytes":               {size(65507), ErrSize},
-		"other magic":               {set(0, 'X'), ErrMagic},
-		"version 0":                 {set(4, 0), ErrVersion},
-		"version 2":                 {set(4, 2), ErrVersion},
-		"version 255":               {set(4, 255), ErrVersion},
-		"other cluster":             {set(8, 0), ErrCluster},
-		"sealed":                    {set(5, encryptedFlag, 7), ErrSeal},
-		"header shorter than known": {set(7, 15), ErrMalformed},
-		"header longer than beat":   {func(b []byte) []byte { b[7] = 255; return b[:100] }, ErrMalformed},
-		"header only":               {size(16), ErrMalformed},
-		"part 0":                    {set(body, 0), ErrMalformed},
-		"part 2 of 1":               {set(body, 2), ErrMalformed},
-		"node block too long":       {set(body+2, 0xff, 0xff), ErrMalformed},
-		"node block too short":      {set(body+2, 0, 100), ErrMalformed},
-		"id of zeros":               {set(nodeAt, make([]byte, 16)...), ErrMalformed},
-		"boot that ends all":        {set(nodeAt+16, 0, 1), ErrMalformed},
-		"sequence that ends all":    {set(nodeAt+24, 0, 1), ErrMalformed},
-		"address of 5 bytes":        {set(addrAt-1, 5), ErrMalformed},
-		"address 0.0.0.0":           {set(addrAt, 0, 0, 0, 0), ErrMalformed},
-		"address of a group":        {set(addrAt, 239, 1, 1, 1), ErrMalformed},
-		"address of broadcast":      {set(addrAt, 255, 255, 255, 255), ErrMalformed},
-		"port 0":                    {set(addrAt+4, 0, 0), ErrMalformed},
-		"name too long for block":   {set(nameAt, 200), ErrMalformed},
-		"more farms than blocks":    {set(farmsAt, 2), ErrMalformed},
-		"255 farms":                 {set(farmsAt, 255), ErrMalformed},
-		"farm block too long":       {set(farmsAt+1, 0xff, 0xff), ErrMalformed},
+		"no bytes":                {size(0), ErrSize},
+		"1 byte":                  {size(1), ErrSize},
+		"15 bytes":                {size(15), ErrSize},
+		"1201 bytes":              {size(1201), ErrSize},
+		"65507 bytes":             {size(65507), ErrSize},
+		"other magic":             {set(0, 'X'), ErrMagic},
+		"version 0":               {set(4, 0), ErrVersion},
+		"version 2":               {set(4, 2), ErrVersion},
+		"version 255":             {set(4, 255), ErrVersion},
+		"other cluster":           {set(8, 0), ErrCluster},
+		"sealed":                  {set(5, encryptedFlag, 7), ErrSeal},
+		"header too short":        {set(7, 15), ErrMalformed},
+		"header longer than beat": {func(b []byte) []byte { b[7] = 255; return b[:100] }, ErrMalformed},
+		"header only":             {size(16), ErrMalformed},
+		"part 0":                  {set(body, 0), ErrMalformed},
+		"part 2 of 1":             {set(body, 2), ErrMalformed},
+		"node block too long":     {set(body+2, 0xff, 0xff), ErrMalformed},
+		"node block too short":    {set(body+2, 0, 100), ErrMalformed},
+		"id of zeros":             {set(nodeAt, make([]byte, 16)...), ErrMalformed},
+		"boot too large":          {set(nodeAt+16, 0, 1), ErrMalformed},
+		"sequence too large":      {set(nodeAt+24, 0, 1), ErrMalformed},
+		"address of 5 bytes":      {set(addrAt-1, 5), ErrMalformed},
+		"address 0.0.0.0":         {set(addrAt, 0, 0, 0, 0), ErrMalformed},
+		"multicast address":       {set(addrAt, 239, 1, 1, 1), ErrMalformed},
+		"broadcast address":       {set(addrAt, 255, 255, 255, 255), ErrMalformed},
+		"port 0":                  {set(addrAt+4, 0, 0), ErrMalformed},
+		"name too long for block": {set(nameAt, 200), ErrMalformed},
+		"more farms than blocks":  {set(farmsAt, 2), ErrMalformed},
+		"255 farms":               {set(farmsAt, 255), ErrMalformed},
+		"farm block too long":     {set(farmsAt+1, 0xff, 0xff), ErrMalformed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := tc.change(bytes.Clone(mustAppend(t, sample("web"))[0]))
@@ -267,7 +267,7 @@ func TestParseRejects(t *testing.T) {
 }
 
 func TestParseRejectsTruncatedBeats(t *testing.T) {
-	for _, b := range mustAppend(t, fullHouse()) {
+	for _, b := range mustAppend(t, largestNode()) {
 		for n := range b {
 			want := ErrMalformed
 			if n < headerSize {
@@ -312,7 +312,7 @@ func TestParseSkipsUnknownData(t *testing.T) {
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := drawNode(rt)
-		if diff := cmp.Diff(*n, whole(t, mustAppend(t, n)), byValue); diff != "" {
+		if diff := cmp.Diff(*n, parseAll(t, mustAppend(t, n)), byValue); diff != "" {
 			rt.Fatalf("-sent +got\n%s", diff)
 		}
 	})

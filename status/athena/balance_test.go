@@ -19,42 +19,42 @@ func TestBalance(t *testing.T) {
 		body        string
 	}{
 		{"a farm", "farm_one", 200, "app01\n"},
-		{"farms, in the order asked", "farm_two,farm_one", 200, "app01\napp01\n"},
-		{"a farm twice is asked for twice", "farm_two,farm_two", 200, "app01\nwww1\n"},
-		{"several members stand on one line", "farm_two,n=2", 200, "app01 www1\n"},
-		{"there are fewer than were asked for", "farm_two,n=3", 200, "app01 www1\n"},
+		{"farms in request order", "farm_two,farm_one", 200, "app01\napp01\n"},
+		{"a repeated farm gets two decisions", "farm_two,farm_two", 200, "app01\nwww1\n"},
+		{"several members on one line", "farm_two,n=2", 200, "app01 www1\n"},
+		{"fewer members than requested", "farm_two,n=3", 200, "app01 www1\n"},
 		{"URLs", "farm_two,n=2,f=url", 200, "http://app01.example:8080 http://www1.example:8080\n"},
 		{"each request has its own options", "farm_two,n=2;farm_one,format=url", 200, "app01 www1\nhttp://app01.example:8080\n"},
 		{"long names", "farm=farm_two,members=2,format=name", 200, "app01 www1\n"},
 		{"letters", "h=farm_one,g=farm_two", 200, "app01\napp01\n"},
-		{"why so", "farm_one,explain", 200, "app01\n# byAge 6  app01 app02\n# a\ufffd[31mred\ufffdline\n"},
-		{"not why so", "farm_one,explain=false", 200, "app01\n"},
+		{"explain", "farm_one,explain", 200, "app01\n# byAge 6  app01 app02\n# a\ufffd[31mred\ufffdline\n"},
+		{"explain disabled", "farm_one,explain=false", 200, "app01\n"},
 		{
-			"nobody is eligible", "empty", 503,
+			"no eligible member", "empty", 503,
 			"error: no member of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\n",
 		},
 		{
-			"nobody is eligible in one of two", "empty,farm_one", 503,
+			"no eligible member in one of two farms", "empty,farm_one", 503,
 			"error: no member of farm \"empty\" is eligible: nobody is in it\nhttp://sorry.example/later?x=1\napp01\n",
 		},
-		{"a name that must begin with E", "EEast", 200, "db01\n"},
-		{"a name that begins with E, with its key", "farm=East", 200, "db01\n"},
+		{"name that starts with E, with the E prefix", "EEast", 200, "db01\n"},
+		{"name that starts with E, with a key", "farm=East", 200, "db01\n"},
 		{"JSON", "farm_one,f=json", 200, `[{"farm":"farm_one","members":[{"name":"app01","url":"http://app01.example:8080"}]}]` + "\n"},
 		{
-			"nobody in JSON", "empty,f=json", 503,
+			"no eligible member as JSON", "empty,f=json", 503,
 			`[{"farm":"empty","members":[],"forward":"http://sorry.example/later?x=1","why":"nobody is in it"}]` + "\n",
 		},
 		{
-			"one request asks for JSON, and all are", "farm_one;farm_two,f=json", 200,
+			"JSON in one request applies to all", "farm_one;farm_two,f=json", 200,
 			`[{"farm":"farm_one","members":[{"name":"app01","url":"http://app01.example:8080"}]},` +
 				`{"farm":"farm_two","members":[{"name":"app01","url":"http://app01.example:8080"}]}]` + "\n",
 		},
-		{"work is done", "farm_one,done=app01", 200, ""},
-		{"work of several is done", "farm_one,done=app01,done=app02", 200, ""},
+		{"done", "farm_one,done=app01", 200, ""},
+		{"done for several members", "farm_one,done=app01,done=app02", 200, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newHandler()
-			says(t, get(h, "/athena/balance?"+tt.query), tt.status, tt.body)
+			checkResponse(t, get(h, "/athena/balance?"+tt.query), tt.status, tt.body)
 		})
 	}
 }
@@ -66,28 +66,28 @@ func TestBalanceRejectsInvalidQueries(t *testing.T) {
 		has         string
 	}{
 		{"no farm", "", 400, "at byte 1: expected a farm name, as in balance?farm_one"},
-		{"no farm beside options", "n=2", 400, "at byte 1: expected a farm name"},
+		{"options without a farm", "n=2", 400, "at byte 1: expected a farm name"},
 		{"no farm in the second request", "farm_one;n=2", 400, "at byte 10: expected a farm name"},
-		{"a farm that is not there", "nobody", 404, `unknown farm "nobody"; known: farm_one, farm_two, East, empty`},
-		{"a name that must begin with E", "East", 404, "for East use ?EEast"},
-		{"a query that is escaped and does not say so", "f%22arm", 404, "must begin with E"},
+		{"unknown farm", "nobody", 404, `unknown farm "nobody"; known: farm_one, farm_two, East, empty`},
+		{"name that starts with E, without the E prefix", "East", 404, "for East use ?EEast"},
+		{"escaped query without the E prefix", "f%22arm", 404, "must begin with E"},
 		{"none", "farm_one,n=0", 400, `at byte 12: expected a number of members from 1 to 64, not "0"`},
 		{"too many", "farm_one,n=65", 400, "from 1 to 64"},
-		{"no number", "farm_one,n=many", 400, "at byte 12"},
-		{"no format", "farm_one,f=xml", 400, `at byte 12: expected name, url or json as the format, not "xml"`},
+		{"member count is not a number", "farm_one,n=many", 400, "at byte 12"},
+		{"invalid format", "farm_one,f=xml", 400, `at byte 12: expected name, url or json as the format, not "xml"`},
 		{"twice", "farm_one,n=2,members=3", 400, `at byte 14: "members" is given twice`},
-		{"explained twice", "farm_one,explain,explain", 400, `at byte 18: "explain" is given twice`},
-		{"no address", "farm_one,client=me", 400, `at byte 17: expected an IP address as the client, not "me"`},
+		{"explain twice", "farm_one,explain,explain", 400, `at byte 18: "explain" is given twice`},
+		{"invalid client address", "farm_one,client=me", 400, `at byte 17: expected an IP address as the client, not "me"`},
 		{"an unknown argument", "farm_one,weight=3", 400, `at byte 10: unknown argument "weight" for balance`},
-		{"reports on two farms", "farm_one,farm_two,done=app01", 400, "needs exactly one farm"},
-		{"reports on an unknown member", "farm_one,done=app09", 404, `unknown physical "app09"`},
+		{"done with two farms", "farm_one,farm_two,done=app01", 400, "needs exactly one farm"},
+		{"done with an unknown member", "farm_one,done=app09", 404, `unknown physical "app09"`},
 		{"too many farms", strings.Repeat("farm_one,", 64) + "farm_one", 400, "too many farms: the maximum is 64"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
-			refuses(t, get(h, "/athena/balance?"+tt.query), tt.status, tt.has)
+			checkErrorResponse(t, get(h, "/athena/balance?"+tt.query), tt.status, tt.has)
 			if n := f.assigned(); n != 0 {
-				t.Errorf("%d assignments were counted", n)
+				t.Errorf("got %d assignments, want 0", n)
 			}
 		})
 	}
@@ -95,13 +95,13 @@ func TestBalanceRejectsInvalidQueries(t *testing.T) {
 
 func TestUnknownFarmReleasesChosenMembers(t *testing.T) {
 	h, f := newHandler()
-	refuses(t, get(h, "/athena/balance?farm_two,n=2;nobody"), 404, "nobody")
+	checkErrorResponse(t, get(h, "/athena/balance?farm_two,n=2;nobody"), 404, "nobody")
 	if len(f.asked) != 2 || f.assigned() != 0 {
-		t.Errorf("after %d questions %d assignments stand", len(f.asked), f.assigned())
+		t.Errorf("got %d Balance calls and %d assignments, want 2 and 0", len(f.asked), f.assigned())
 	}
-	refuses(t, get(h, "/athena/balance?farm_two,explain;nobody"), 404, "nobody")
+	checkErrorResponse(t, get(h, "/athena/balance?farm_two,explain;nobody"), 404, "nobody")
 	if f.assigned() != 0 {
-		t.Errorf("what was explained, and so not counted, was taken back: %d assignments", f.assigned())
+		t.Errorf("an explained choice was released although it was never counted: %d assignments", f.assigned())
 	}
 }
 
@@ -111,21 +111,21 @@ func TestFailedQueryReportsNothingDone(t *testing.T) {
 		status      int
 		left        int
 	}{
-		{"a report", "farm_two,done=app01", 200, 2},
+		{"valid report", "farm_two,done=app01", 200, 2},
 		{"members before their farm", "done=app01,done=www1,farm=farm_two", 200, 1},
-		{"an unknown member behind it", "farm_two,done=app01,done=app09", 404, 3},
+		{"unknown member in the same request", "farm_two,done=app01,done=app09", 404, 3},
 		{"an unknown member in the next request", "farm_two,done=app01;farm_one,done=app09", 404, 3},
 		{"an unknown farm in the next request", "farm_two,done=app01;nobody", 404, 3},
-		{"an unknown farm of whom it is", "nobody,done=app01", 404, 3},
-		{"a mistake in the next request", "farm_two,done=app01;farm_one,n=0", 400, 3},
-		{"who was given a member beside a report that is a mistake does not have it", "farm_two;farm_two,done=app09", 404, 3},
-		{"who was given a member beside a report has it", "farm_two;farm_two,done=app01", 200, 3},
+		{"report for an unknown farm", "nobody,done=app01", 404, 3},
+		{"error in the next request", "farm_two,done=app01;farm_one,n=0", 400, 3},
+		{"an invalid report releases the chosen member", "farm_two;farm_two,done=app09", 404, 3},
+		{"a valid report keeps the chosen member", "farm_two;farm_two,done=app01", 200, 3},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
 			get(h, "/athena/balance?farm_two,farm_two,farm_two")
 			if w := get(h, "/athena/balance?"+tt.query); w.Code != tt.status || f.assigned() != tt.left {
-				t.Errorf("%d %s: %d assignments stand, want %d %d", w.Code, w.Body, f.assigned(), tt.status, tt.left)
+				t.Errorf("got %d %s with %d assignments, want %d with %d", w.Code, w.Body, f.assigned(), tt.status, tt.left)
 			}
 		})
 	}
@@ -147,13 +147,13 @@ func TestEngineErrorIsLoggedButNotExposed(t *testing.T) {
 	h, f := newHandler()
 	f.failWith = errBroken
 	w := get(h, "/athena/balance?farm_one")
-	refuses(t, w, 500, "see the agent's log")
+	checkErrorResponse(t, w, 500, "see the agent's log")
 	if strings.Contains(w.Body.String(), "broken") {
-		t.Errorf("%s", w.Body)
+		t.Errorf("the response exposes the engine's error: %s", w.Body)
 	}
 }
 
-// sink is a client that reads nothing.
+// sink is a ResponseWriter that discards the body.
 type sink struct {
 	head   http.Header
 	status int
@@ -164,7 +164,7 @@ func (s *sink) Header() http.Header         { return s.head }
 func (s *sink) WriteHeader(status int)      { s.status = status }
 func (s *sink) Write(b []byte) (int, error) { s.bytes += len(b); return len(b), nil }
 
-// quick is an engine that has its answers ready.
+// quick is an engine with a fixed result.
 type quick struct {
 	*fake
 	members []Chosen
@@ -181,14 +181,14 @@ func quickQuery(query string) (http.Handler, *sink, *http.Request) {
 
 func TestBalanceAllocatesNothing(t *testing.T) {
 	info, _ := debug.ReadBuildInfo()
-	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) // a sync.Pool forgets at random then
+	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) // sync.Pool drops items under the race detector
 	for _, query := range []string{"farm_one", "Efarm_one,n=2,f=url", "farm_one,farm_two;farm_three"} {
 		h, w, r := quickQuery(query)
 		if n := testing.AllocsPerRun(100, func() { h.ServeHTTP(w, r) }); n > 0 && !race {
 			t.Errorf("%s allocates %v times", query, n)
 		}
 		if w.status != 200 || w.bytes == 0 {
-			t.Errorf("%s: %d, %d bytes", query, w.status, w.bytes)
+			t.Errorf("%s: got %d with %d bytes, want 200 with a body", query, w.status, w.bytes)
 		}
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// The checks of what is documented of mod_athena, by their numbers, so far as they concern the interface.
+// These tests check mod_athena's documented HTTP interface. The numbers in their names are those of
+// the compatibility checks.
 
 func TestAthena02ThePathIsAthenaByDefaultAndChangeable(t *testing.T) {
 	for _, tt := range []struct {
@@ -17,17 +18,17 @@ func TestAthena02ThePathIsAthenaByDefaultAndChangeable(t *testing.T) {
 		status             int
 	}{
 		{"the default", "", "/athena/balance?farm_one", 200},
-		{"the default, and somewhere else", "", "/ath/balance?farm_one", 404},
-		{"another path", "/ath", "/ath/balance?farm_one", 200},
-		{"another path, and the default", "/ath", "/athena/balance?farm_one", 404},
-		{"a path with a slash at its end", "/my/athena/", "/my/athena/balance?farm_one", 200},
-		{"a path without one at its beginning", "ath", "/ath/balance?farm_one", 200},
+		{"default with another request path", "", "/ath/balance?farm_one", 404},
+		{"custom path", "/ath", "/ath/balance?farm_one", 200},
+		{"custom path replaces the default", "/ath", "/athena/balance?farm_one", 404},
+		{"trailing slash", "/my/athena/", "/my/athena/balance?farm_one", 200},
+		{"no leading slash", "ath", "/ath/balance?farm_one", 200},
 		{"everything", "/", "/balance?farm_one", 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := get(New(Config{Engine: newFake(), Path: tt.path}), tt.target)
 			if w.Code != tt.status {
-				t.Errorf("%s: %d %s", tt.target, w.Code, w.Body)
+				t.Errorf("%s: got %d %s, want %d", tt.target, w.Code, w.Body, tt.status)
 			}
 		})
 	}
@@ -40,7 +41,7 @@ func TestAthena03AnyPathBelowIsAnsweredByTheEngine(t *testing.T) {
 		"/athena/balance//?farm_one", "/athena/balance/farm_one", "/athena/../etc/passwd",
 		"/athena/status/phys/x\n", "/athena/Balance?farm_one",
 	} {
-		refuses(t, get(h, target), http.StatusNotFound, "status/farm, status/phys")
+		checkErrorResponse(t, get(h, target), http.StatusNotFound, "status/farm, status/phys")
 	}
 }
 
@@ -63,10 +64,10 @@ func TestAthena04AllPathsAreRecognised(t *testing.T) {
 		for _, slash := range []string{"", "/"} {
 			w := get(h, "/athena/"+tt.path+slash+"?"+tt.query)
 			if w.Code != tt.status {
-				t.Errorf("%s%s: %d %s", tt.path, slash, w.Code, w.Body)
+				t.Errorf("%s%s: got %d %s, want %d", tt.path, slash, w.Code, w.Body, tt.status)
 			}
 			if tt.status == 403 {
-				says(t, w, 403, "error: mirroring is not enabled\n")
+				checkResponse(t, w, 403, "error: mirroring is not enabled\n")
 			}
 		}
 	}
@@ -81,7 +82,7 @@ func TestAthena05AllRepliesAreTextPlain(t *testing.T) {
 	} {
 		w := get(h, "/athena/"+target)
 		if kind := w.Header().Get("Content-Type"); kind != "text/plain; charset=utf-8" {
-			t.Errorf("%s: %d %s", target, w.Code, kind)
+			t.Errorf("%s: got %d with Content-Type %s, want text/plain", target, w.Code, kind)
 		}
 		if body := w.Body.String(); body != "" && !strings.HasSuffix(body, "\n") || strings.Contains(body, "\r") {
 			t.Errorf("%s: %q: lines do not end with LF", target, body)
@@ -89,7 +90,7 @@ func TestAthena05AllRepliesAreTextPlain(t *testing.T) {
 	}
 	f.failWith = errBroken
 	if w := get(h, "/athena/balance?farm_one"); w.Header().Get("Content-Type") != "text/plain; charset=utf-8" {
-		t.Errorf("%d %v", w.Code, w.Header())
+		t.Errorf("engine error: got %d %v, want text/plain", w.Code, w.Header())
 	}
 }
 
@@ -110,7 +111,7 @@ func TestAthena06EscapedArgumentsEqualPlainOnes(t *testing.T) {
 		for _, escaped := range []string{all.String(), some} {
 			h, _ := newHandler()
 			got := get(h, "/athena/"+path+"?E"+escaped)
-			// Where a mistake is, is said of what was sent, which differs.
+			// Error messages have byte positions, which differ between the two encodings.
 			if got.Code != want.Code || got.Body.String() != want.Body.String() && want.Code != http.StatusBadRequest {
 				t.Errorf("E%s: %d %q, plain %d %q", escaped, got.Code, got.Body, want.Code, want.Body)
 			}
@@ -131,13 +132,13 @@ func TestAthena07TheDocumentedExampleHasTwoArguments(t *testing.T) {
 		}
 	}
 	h, _ := newHandler()
-	says(t, get(h, `/athena/status/phys/?Eh=app01,f="%h,%c"`), 200, "app01,0.25\napp01,0.25\n") // it is in two farms
+	checkResponse(t, get(h, `/athena/status/phys/?Eh=app01,f="%h,%c"`), 200, "app01,0.25\napp01,0.25\n") // app01 is in two farms
 }
 
 func TestAthena08BalanceNamesExactlyOneMember(t *testing.T) {
 	h, f := newHandler()
 	for _, target := range []string{"/athena/balance/?farm_one", "/athena/balance?farm_one"} {
-		says(t, get(h, target), 200, "app01\n")
+		checkResponse(t, get(h, target), 200, "app01\n")
 	}
 	if f.assigned() != 2 {
 		t.Errorf("%d assignments were counted, want 2", f.assigned())
@@ -175,11 +176,11 @@ func TestAthena15StatusNeverWritesAndHasItsOwnNetwork(t *testing.T) {
 		{"10.1.0.7", "mirror/phys?h=app01", 403},
 	} {
 		if got := ask(tt.from, tt.path); got != tt.status {
-			t.Errorf("%s asks for %s: %d, want %d", tt.from, tt.path, got, tt.status)
+			t.Errorf("%s requesting %s: got %d, want %d", tt.from, tt.path, got, tt.status)
 		}
 	}
 	if len(f.told) != 1 {
-		t.Fatalf("%d updates were taken, want 1", len(f.told))
+		t.Fatalf("got %d updates, want 1", len(f.told))
 	}
 	for _, target := range []string{"h=app01,state=off", "h=app01,load1=9", "app01,why=x"} {
 		if got := ask("10.1.0.7", "status/phys?"+target); got != 400 {
@@ -187,7 +188,7 @@ func TestAthena15StatusNeverWritesAndHasItsOwnNetwork(t *testing.T) {
 		}
 	}
 	if len(f.told) != 1 || len(f.asked) != 0 {
-		t.Errorf("status has written: %v, %v", f.told, f.asked)
+		t.Errorf("status requests changed the engine: %v, %v", f.told, f.asked)
 	}
 }
 
@@ -206,19 +207,19 @@ func TestAthena16SixteenEmbeddedRequestsPassAndSeventeenDoNot(t *testing.T) {
 			all := strings.Repeat(tt.one+";", 15) + tt.one
 			w := get(h, "/athena/"+tt.path+"?"+all)
 			if w.Code != 200 {
-				t.Fatalf("sixteen: %d %s", w.Code, w.Body)
+				t.Fatalf("16 requests: got %d %s, want 200", w.Code, w.Body)
 			}
 			if lines := strings.Count(w.Body.String(), "\n"); !strings.HasPrefix(tt.path, "update") && lines != 16 {
-				t.Errorf("sixteen: %d lines", lines)
+				t.Errorf("16 requests: got %d lines, want 16", lines)
 			}
 			before := tt.count(f)
 			if tt.path != "status/phys" && before != 16 {
-				t.Errorf("sixteen: %d were done", before)
+				t.Errorf("16 requests: %d were executed, want 16", before)
 			}
 			w = get(h, "/athena/"+tt.path+"?"+all+";"+tt.one)
-			refuses(t, w, 400, fmt.Sprintf("at byte %d: request 17 exceeds the limit", len(all)+2))
+			checkErrorResponse(t, w, 400, fmt.Sprintf("at byte %d: request 17 exceeds the limit", len(all)+2))
 			if after := tt.count(f); after != before {
-				t.Errorf("seventeen: %d were done", after-before)
+				t.Errorf("17 requests: %d were executed, want 0", after-before)
 			}
 		})
 	}

@@ -17,16 +17,16 @@ import (
 
 func fixed() time.Time { return time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC) }
 
-// fake is an engine with a farm of three members and others around it. It chooses whoever was chosen least.
+// fake is an engine with four farms. It chooses the member with the fewest open assignments.
 type fake struct {
 	mu       sync.Mutex
 	farms    []Farm
 	physes   []Phys
-	chosen   map[string]int // by farm and name; less what was done
+	chosen   map[string]int // open assignments by farm and name
 	asked    []Question
 	told     []node.Update
 	by       string
-	failWith error // of Balance and Update
+	failWith error // returned by Balance and Update
 }
 
 func newFake() *fake {
@@ -152,7 +152,7 @@ func (f *fake) Update(by string, updates []node.Update) error {
 	return nil
 }
 
-// assigned is how many assignments stand.
+// assigned returns the number of open assignments.
 func (f *fake) assigned() (n int) {
 	for _, c := range f.chosen {
 		n += c
@@ -160,7 +160,7 @@ func (f *fake) assigned() (n int) {
 	return n
 }
 
-// get asks on behalf of a neighbour. The target is taken as it is: path?query.
+// get sends a GET request from loopback. The target, path?query, is not escaped.
 func get(h http.Handler, target string) *httptest.ResponseRecorder {
 	return send(h, http.MethodGet, target, "", "")
 }
@@ -189,20 +189,20 @@ func newHandler() (http.Handler, *fake) {
 	return New(Config{Engine: f, Now: fixed}), f
 }
 
-// says checks a reply in text.
-func says(t *testing.T, w *httptest.ResponseRecorder, status int, body string) {
+// checkResponse checks the status and the exact body.
+func checkResponse(t *testing.T, w *httptest.ResponseRecorder, status int, body string) {
 	t.Helper()
 	if w.Code != status || w.Body.String() != body {
-		t.Errorf("%d %q, want %d %q", w.Code, w.Body, status, body)
+		t.Errorf("got %d %q, want %d %q", w.Code, w.Body, status, body)
 	}
 }
 
-// refuses checks a reply that is an error: one line, which holds a text.
-func refuses(t *testing.T, w *httptest.ResponseRecorder, status int, has string) {
+// checkErrorResponse checks for the status and a one-line error that contains has.
+func checkErrorResponse(t *testing.T, w *httptest.ResponseRecorder, status int, has string) {
 	t.Helper()
 	body := w.Body.String()
 	if w.Code != status || !strings.Contains(body, has) {
-		t.Errorf("%d %q, want %d with %q", w.Code, body, status, has)
+		t.Errorf("got %d %q, want %d with %q", w.Code, body, status, has)
 	}
 	if !strings.HasPrefix(body, "error: ") || strings.Count(body, "\n") != 1 || !strings.HasSuffix(body, "\n") {
 		t.Errorf("%q is not one line that begins with error:", body)

@@ -27,18 +27,18 @@ func TestFormats(t *testing.T) {
 		{"a percent sign", "100%%", "100%\n"},
 		{"escapes", `%h\t%o\\\"\n`, "app01\ton\\\"\n"},
 		{"one line end is enough", `%h\n`, "app01\n"},
-		{"two are two", `%h\n\n`, "app01\n\n"},
-		{"filled up on the left", "%8h|", "   app01|\n"},
-		{"filled up on the right", "%-8h|", "app01   |\n"},
+		{"two line ends are kept", `%h\n\n`, "app01\n\n"},
+		{"padded on the left", "%8h|", "   app01|\n"},
+		{"padded on the right", "%-8h|", "app01   |\n"},
 		{"too long for its width", "%3h|", "app01|\n"},
 		{"a name with a width", "%-8{farm}|", "farm_one|\n"},
 		{"an age", "%A", "1.5\n"},
-		{"yes and no", "%x", "yes\n"},
+		{"boolean", "%x", "yes\n"},
 		{"nothing", "", "\n"},
-		{"others' control characters", "%r", "a\ufffdb\n"},
-		{"bytes that are no text", "%a", "http://ä\ufffd/\n"},
-		{"other scripts are filled up by characters", "%-12a|", "http://ä\ufffd/  |\n"},
-		{"text of other scripts", "ä%hß", "äapp01ß\n"},
+		{"control characters", "%r", "a\ufffdb\n"},
+		{"invalid UTF-8", "%a", "http://ä\ufffd/\n"},
+		{"padding counts characters", "%-12a|", "http://ä\ufffd/  |\n"},
+		{"non-ASCII text", "ä%hß", "äapp01ß\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f, m := parseFormat(newPhysTable(), tt.format)
@@ -58,16 +58,16 @@ func TestFormatErrors(t *testing.T) {
 		at           int
 		want         string
 	}{
-		{"nothing behind a percent sign", "ab%", 3, "expected a code after %"},
-		{"a letter that is no code", "%h%Z", 3, `unknown physical code "Z": use one of h/name`},
-		{"the letter of the format", "%f", 1, "no value"},
+		{"trailing percent sign", "ab%", 3, "expected a code after %"},
+		{"unknown letter", "%h%Z", 3, `unknown physical code "Z": use one of h/name`},
+		{"format code has no value", "%f", 1, "no value"},
 		{"a width without a code", "%-8", 3, "expected a code"},
 		{"a width that is too large", "%h%201h", 3, "at most 200"},
-		{"a name that can be none", "%{1x}", 1, `unknown physical code "1x"`},
+		{"invalid name", "%{1x}", 1, `unknown physical code "1x"`},
 		{"an open brace", "%h %{name", 4, "closing brace"},
 		{"a backslash at the end", `%h\`, 2, `expected \n`},
-		{"an escape that is none", `\x41`, 0, `expected \n`},
-		{"a letter of another script", "%ä", 1, `unknown physical code "ä"`},
+		{"invalid escape", `\x41`, 0, `expected \n`},
+		{"non-ASCII letter", "%ä", 1, `unknown physical code "ä"`},
 		{"too long a format", strings.Repeat("a", maxFormatBytes+1), maxFormatBytes, "longer than 1024 bytes"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestFormatErrors(t *testing.T) {
 	}
 }
 
-// String writes a format as it is read.
+// String returns the format in the syntax that parseFormat accepts.
 func (f lineFormat[T]) String() string {
 	var b strings.Builder
 	for _, p := range f {
@@ -121,15 +121,15 @@ func TestFormatRoundTrip(t *testing.T) {
 			t.Fatalf("%s: %d: %s", f, m.offset, m.message)
 		}
 		if again.String() != f.String() {
-			t.Errorf("%s is read as %s", f, again)
+			t.Errorf("round trip of %s: got %s", f, again)
 		}
 		if a, b := string(f.append(nil, &p, fixed())), string(again.append(nil, &p, fixed())); a != b {
-			t.Errorf("%s: %q, read again %q", f, a, b)
+			t.Errorf("%s: got %q, but %q after a round trip", f, a, b)
 		}
 	})
 }
 
-// FuzzFormat reads any format, and writes a member of whom others have said bad things.
+// FuzzFormat parses an arbitrary format and applies it to a member with untrusted strings.
 func FuzzFormat(f *testing.F) {
 	for _, s := range []string{
 		"%h,%c", "%h %-8{load1}|%%\\n\\t\\\\\\\"", "%", "%{", "%{}", "%-", "%999999999999h", "\\", "%f", "%\xff", "%{stats} %L %W",
@@ -141,13 +141,13 @@ func FuzzFormat(f *testing.F) {
 		all, m := parseFormat(newPhysTable(), text)
 		if m != nil {
 			if m.offset < 0 || m.offset > len(text) || m.message == "" {
-				t.Errorf("%q: %+v", text, m)
+				t.Errorf("%q: invalid error %+v", text, m)
 			}
 			return
 		}
 		again, m := parseFormat(newPhysTable(), all.String())
 		if m != nil || again.String() != all.String() {
-			t.Errorf("%q: %s, read again %s", text, all, again)
+			t.Errorf("%q: parsed as %s, but as %s after a round trip", text, all, again)
 		}
 		p := Phys{
 			Name: name, Farm: name, URL: name, Why: name,
@@ -155,10 +155,10 @@ func FuzzFormat(f *testing.F) {
 		}
 		out := string(all.append(nil, &p, fixed()))
 		if !strings.HasSuffix(out, "\n") {
-			t.Errorf("%q: %q does not end the line", text, out)
+			t.Errorf("%q: output %q does not end with a newline", text, out)
 		}
 		if utf8.ValidString(text) && !utf8.ValidString(out) || strings.Count(out, "\x1b") > strings.Count(text, "\x1b") {
-			t.Errorf("%q of %q: %q", text, name, out)
+			t.Errorf("format %q, name %q: unsafe output %q", text, name, out)
 		}
 	})
 }

@@ -16,7 +16,7 @@ func TestMethods(t *testing.T) {
 		allow        string
 	}{
 		{"HEAD", "status/phys", 200, ""},
-		{"HEAD", "balance", 405, "GET, POST"}, // a look must not count
+		{"HEAD", "balance", 405, "GET, POST"}, // HEAD must not assign a member
 		{"HEAD", "update/phys", 405, "GET, POST"},
 		{"PUT", "update/phys", 405, "GET, POST"},
 		{"DELETE", "status/farm", 405, "GET, HEAD"},
@@ -32,12 +32,12 @@ func TestMethods(t *testing.T) {
 			t.Errorf("%s %s: %d, allow %q, %q", tt.method, tt.path, w.Code, w.Header().Get("Allow"), w.Body)
 		}
 		if len(f.told) > 0 || len(f.asked) > 0 {
-			t.Errorf("%s %s: something was done", tt.method, tt.path)
+			t.Errorf("%s %s reached the engine", tt.method, tt.path)
 		}
 	}
 }
 
-// What others say of themselves must not reach a terminal, nor make a line of its own.
+// Untrusted text must not contain terminal control characters or add lines.
 func TestUntrustedTextIsSanitized(t *testing.T) {
 	h, f := newHandler()
 	f.physes = []Phys{{
@@ -53,7 +53,7 @@ func TestUntrustedTextIsSanitized(t *testing.T) {
 		body := w.Body.String()
 		visible := strings.ReplaceAll(body, "\n", " ")
 		if strings.ContainsAny(body, "\x1b\r\x07\u202e\u009b") || strings.Count(body, "\n") > 6 || node.Printable(visible) != visible {
-			t.Errorf("%s: %q", target, body)
+			t.Errorf("%s: unsafe body %q", target, body)
 		}
 		if strings.Contains(target, "phys") && strings.Count(body, "\n") != 1 {
 			t.Errorf("%s: %q is not one line", target, body)
@@ -61,7 +61,6 @@ func TestUntrustedTextIsSanitized(t *testing.T) {
 	}
 }
 
-// One handler serves all connections at once.
 func TestConcurrentRequests(t *testing.T) {
 	h, f := newHandler()
 	var all sync.WaitGroup
@@ -125,10 +124,10 @@ func distinct[T any](t *testing.T, table *codeTable[T]) {
 	for i := range table.codes {
 		c := &table.codes[i]
 		if letters[c.letter] || names[c.name] || c.letter == 'E' || len(c.name) < 2 || !node.ValidStatName(c.name) {
-			t.Errorf("%s: %s", table.entityKind, c.letterAndName())
+			t.Errorf("%s: invalid or duplicate code %s", table.entityKind, c.letterAndName())
 		}
 		if (c.value == nil) != (c.role == roleFormat) || c.description == "" {
-			t.Errorf("%s: %s has no value, or no meaning", table.entityKind, c.letterAndName())
+			t.Errorf("%s: %s lacks a value or a description", table.entityKind, c.letterAndName())
 		}
 		letters[c.letter], names[c.name] = true, true
 		if table.findCode(c.name) != c || table.findCode(string(rune(c.letter))) != c {

@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// drawSaid makes something that an engine may tell, with times exact to a millisecond.
+// drawSaid returns an arbitrary mirror entry with times in whole milliseconds.
 func drawSaid(rt *rapid.T, farm bool) node.Said {
 	name := rapid.StringMatching(`[a-zA-Z0-9._-]{1,32}`)
 	at := rapid.Map(rapid.Int64Range(0, int64(maxMirrorAge/time.Millisecond)), func(ms int64) time.Time {
@@ -56,7 +56,7 @@ func TestMirrorBodyRoundTrip(t *testing.T) {
 		}
 		body, n, err := encodeMirrorBody(want, fixed())
 		if err != nil || n != len(want) {
-			rt.Fatalf("%d of %d are written: %v", n, len(want), err)
+			rt.Fatalf("encoded %d of %d entries: %v", n, len(want), err)
 		}
 		got, err := parseMirrorBody(body, farms, fixed())
 		if err != nil {
@@ -78,23 +78,24 @@ func TestMirrorBodiesFitLimits(t *testing.T) {
 		all = append(all, v)
 	}
 	all = append(all, node.Said{Farm: true, Name: "reports"})
-	told := 0
+	bodies := 0
 	for left := all; len(left) > 0; {
 		body, n, err := encodeMirrorBody(left, fixed())
 		if err != nil || n == 0 || len(body) > maxBodyBytes || !json.Valid(body) {
-			t.Fatalf("%d bytes hold %d: %v", len(body), n, err)
+			t.Fatalf("got a body of %d bytes with %d entries, error %v; want valid JSON within the limit", len(body), n, err)
 		}
-		left, told = left[n:], told+1
+		left, bodies = left[n:], bodies+1
 	}
-	if told < 3 {
-		t.Errorf("%d bodies hold all of it", told)
+	if bodies < 3 {
+		t.Errorf("got %d bodies, want at least 3", bodies)
 	}
 	if body, n, err := encodeMirrorBody(nil, fixed()); string(body) != "[]" || n != 0 || err != nil {
-		t.Errorf("nothing is %s, %d, %v", body, n, err)
+		t.Errorf("no entries: got %s, %d, %v; want [], 0, nil", body, n, err)
 	}
 }
 
-// FuzzMirror: whatever comes, what is understood is within bounds, and is the same when it is told on.
+// FuzzMirror checks that every parsed entry is within the limits and can be encoded and parsed
+// again.
 func FuzzMirror(f *testing.F) {
 	f.Add([]byte(saidPhys), false)
 	f.Add([]byte(saidFarm), true)
@@ -102,12 +103,12 @@ func FuzzMirror(f *testing.F) {
 		all, err := parseMirrorBody(body, farms, fixed())
 		if err != nil {
 			if text := node.Printable(err.Error()); len(text) > 4*len(body)+400 {
-				t.Fatalf("a mistake of %d bytes in %d", len(text), len(body))
+				t.Fatalf("got an error of %d bytes for a body of %d", len(text), len(body))
 			}
 			return
 		}
 		if len(all) > maxRequests {
-			t.Fatalf("%d at once", len(all))
+			t.Fatalf("got %d entries, want at most maxRequests", len(all))
 		}
 		for i := range all {
 			inBounds(t, &all[i], farms)
@@ -117,7 +118,7 @@ func FuzzMirror(f *testing.F) {
 			t.Fatal(err)
 		}
 		if _, err := parseMirrorBody(again, farms, fixed()); err != nil {
-			t.Fatalf("%d of it, told on, are not understood: %v: %s", n, err, again)
+			t.Fatalf("%d re-encoded entries do not parse: %v: %s", n, err, again)
 		}
 	})
 }
@@ -126,16 +127,16 @@ func inBounds(t *testing.T, v *node.Said, farms bool) {
 	t.Helper()
 	if v.Farm != farms || checkName(v.Name) != nil || v.Updated.After(fixed()) || len(v.Stats) > node.MaxStats ||
 		farms && v.Stats != nil || !farms && v.Members != nil {
-		t.Fatalf("%+v", v)
+		t.Fatalf("invalid entry %+v", v)
 	}
 	for _, s := range v.Stats {
 		if !node.ValidStatName(s.Name) || !(s.Value >= 0) || !isFinite(s.Value) || s.At.After(fixed()) {
-			t.Fatalf("%+v", s)
+			t.Fatalf("invalid statistic %+v", s)
 		}
 	}
 	for _, s := range []*node.SaidState{v.OnOff, v.UpDown} {
 		if s != nil && (s.Since.After(fixed()) || s.State == "" || len(s.State) > maxStateBytes) {
-			t.Fatalf("%+v", s)
+			t.Fatalf("invalid state %+v", s)
 		}
 	}
 }

@@ -18,16 +18,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// taker is an engine's end of mirroring.
-type taker struct {
+// mirrorSink records the entries that the handler passes to Config.Mirror.
+type mirrorSink struct {
 	said        []node.Said
 	listed      int
 	differences []string
 	err         error
-	by          string // who sent the last
+	by          string // sender of the last request
 }
 
-func (k *taker) take(by string, said []node.Said) (int, []string, error) {
+func (k *mirrorSink) take(by string, said []node.Said) (int, []string, error) {
 	k.by = by
 	if k.err != nil {
 		return 0, nil, k.err
@@ -36,8 +36,8 @@ func (k *taker) take(by string, said []node.Said) (int, []string, error) {
 	return k.listed, slices.Clone(k.differences), nil
 }
 
-func newMirrored() (http.Handler, *taker) {
-	k := &taker{}
+func newMirrored() (http.Handler, *mirrorSink) {
+	k := &mirrorSink{}
 	return New(Config{Engine: newFake(), Now: fixed, Mirror: k.take}), k
 }
 
@@ -52,20 +52,20 @@ func TestAthena19MirrorIsRefusedUnlessEnabled(t *testing.T) {
 	h, _ := newHandler()
 	for _, method := range []string{"GET", "POST", "PUT"} {
 		for _, path := range []string{"/athena/mirror/farm", "/athena/mirror/phys/"} {
-			says(t, send(h, method, path, jsonKind, saidPhys), 403, "error: mirroring is not enabled\n")
+			checkResponse(t, send(h, method, path, jsonKind, saidPhys), 403, "error: mirroring is not enabled\n")
 		}
 	}
 	on, k := newMirrored()
-	says(t, send(on, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
+	checkResponse(t, send(on, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
 	if len(k.said) != 1 {
-		t.Errorf("it was told of %d", len(k.said))
+		t.Errorf("got %d entries, want 1", len(k.said))
 	}
 }
 
 func TestMirrorPassesEntriesToEngine(t *testing.T) {
 	h, k := newMirrored()
-	says(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
-	says(t, send(h, "POST", "/athena/mirror/farm", jsonKind+"; charset=utf-8", saidFarm), 200, "")
+	checkResponse(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 200, "")
+	checkResponse(t, send(h, "POST", "/athena/mirror/farm", jsonKind+"; charset=utf-8", saidFarm), 200, "")
 	id, _ := node.ParseID(anID)
 	want := []node.Said{
 		{
@@ -88,9 +88,9 @@ func TestMirrorRepliesWithDifferences(t *testing.T) {
 	h, k := newMirrored()
 	k.listed, k.differences = 1, []string{`farm "shop" is not listed here`, "odd\x1b[2J\nname"}
 	w := send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys)
-	says(t, w, 200, "difference: farm \"shop\" is not listed here\ndifference: odd\ufffd[2J\ufffdname\n")
+	checkResponse(t, w, 200, "difference: farm \"shop\" is not listed here\ndifference: odd\ufffd[2J\ufffdname\n")
 	if kind := w.Header().Get("Content-Type"); kind != "text/plain; charset=utf-8" {
-		t.Errorf("they come as %q", kind)
+		t.Errorf("got Content-Type %q, want text/plain", kind)
 	}
 	r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(saidPhys))
 	r.RemoteAddr = "127.0.0.1:1"
@@ -104,7 +104,7 @@ func TestMirrorRepliesWithDifferences(t *testing.T) {
 		t.Errorf("as JSON: %v, %s", err, w.Body)
 	}
 	if got := get(h, "/athena/status/engine?f=%X").Body.String(); got != "2\n" {
-		t.Errorf("it counts %q", got)
+		t.Errorf("got counter %q, want 2", got)
 	}
 }
 
@@ -118,35 +118,35 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 		status     int
 		has        string
 	}{
-		"nothing at all":                      {"phys", "", 400, "at byte 1: expected a JSON list"},
-		"an object":                           {"phys", "{}", 400, "at byte 1: expected a JSON list"},
-		"a list that does not end":            {"phys", "[", 400, "at byte 2: expected ]"},
-		"something behind the list":           {"phys", "[]  []", 400, "at byte 5: unexpected data after"},
-		"a number in the list":                {"phys", "[ 3]", 400, "at byte 3: expected an object, not a number"},
-		"null":                                {"phys", "[null]", 400, "expected a name"},
-		"broken JSON":                         {"phys", `[{"name":"app01"},{"name":]`, 400, "at byte 19: invalid JSON"},
-		"a text for a number":                 {"phys", phys(`"age":"1"`), 400, `"age" cannot be a string`},
-		"no name":                             {"phys", `[{"age":1}]`, 400, "expected a name of 1 to 32 bytes"},
-		"a long name":                         {"phys", `[{"name":"` + strings.Repeat("a", 33) + `"}]`, 400, "expected a name"},
-		"a name with a line end":              {"phys", `[{"name":"a\nb"}]`, 400, "expected a name"},
-		"a member without a name":             {"farm", `[{"name":"reports","members":[""]}]`, 400, "member"},
-		"members of a physical":               {"phys", phys(`"members":[]`), 400, "only a farm can have members"},
-		"an age of a farm":                    {"farm", `[{"name":"reports","age":1}]`, 400, "a farm cannot have age"},
-		"statistics of a farm":                {"farm", `[{"name":"reports","stats":[]}]`, 400, "a farm cannot have age or stats"},
-		"a negative age":                      {"phys", phys(`"age":-1`), 400, "expected an age"},
-		"an age of many centuries":            {"phys", phys(`"age":1e300`), 400, "expected an age"},
-		"a number that is too large":          {"phys", phys(`"age":1e999`), 400, "cannot be"},
-		"a negative statistic":                {"phys", phys(`"stats":[{"name":"load1","value":-1,"age":0}]`), 400, "non-negative value"},
-		"a statistic's name with a line end":  {"phys", phys(`"stats":[{"name":"a\n","value":1,"age":0}]`), 400, "expected a name"},
-		"a statistic twice":                   {"phys", phys(`"stats":[{"name":"a1","value":1,"age":0},{"name":"a1","value":1,"age":0}]`), 400, "duplicate statistic"},
-		"too many statistics":                 {"phys", phys(`"stats":[` + strings.Repeat(`{},`, 64) + `{}]`), 400, "at most 64 stats"},
-		"a state without a word":              {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + anID + `"}`), 400, "on_off: expected a state"},
-		"a state of a long word":              {"phys", state(`"state":"` + strings.Repeat("o", 17) + `"`), 400, "expected a state"},
-		"a negative counter":                  {"phys", state(`"counter":-1`), 400, "cannot be a number"},
-		"a node that is none":                 {"phys", state(`"node":"www1"`), 400, "expected a node id"},
-		"the 1,001st":                         {"phys", "[" + strings.Repeat(`{"name":"a"},`, 1000) + `{"name":"a"}]`, 413, "more than 1000"},
-		"a body that is too large":            {"phys", "[" + strings.Repeat(" ", maxBodyBytes), 413, "larger than 1048576"},
-		"a mistake behind what is no mistake": {"phys", `[{"name":"app01","age":1},{"name":""}]`, 400, "at byte 27: "},
+		"empty body":                         {"phys", "", 400, "at byte 1: expected a JSON list"},
+		"an object":                          {"phys", "{}", 400, "at byte 1: expected a JSON list"},
+		"unterminated list":                  {"phys", "[", 400, "at byte 2: expected ]"},
+		"data after the list":                {"phys", "[]  []", 400, "at byte 5: unexpected data after"},
+		"a number in the list":               {"phys", "[ 3]", 400, "at byte 3: expected an object, not a number"},
+		"null":                               {"phys", "[null]", 400, "expected a name"},
+		"broken JSON":                        {"phys", `[{"name":"app01"},{"name":]`, 400, "at byte 19: invalid JSON"},
+		"string instead of a number":         {"phys", phys(`"age":"1"`), 400, `"age" cannot be a string`},
+		"no name":                            {"phys", `[{"age":1}]`, 400, "expected a name of 1 to 32 bytes"},
+		"a long name":                        {"phys", `[{"name":"` + strings.Repeat("a", 33) + `"}]`, 400, "expected a name"},
+		"a name with a line end":             {"phys", `[{"name":"a\nb"}]`, 400, "expected a name"},
+		"a member without a name":            {"farm", `[{"name":"reports","members":[""]}]`, 400, "member"},
+		"members of a physical":              {"phys", phys(`"members":[]`), 400, "only a farm can have members"},
+		"an age of a farm":                   {"farm", `[{"name":"reports","age":1}]`, 400, "a farm cannot have age"},
+		"statistics of a farm":               {"farm", `[{"name":"reports","stats":[]}]`, 400, "a farm cannot have age or stats"},
+		"a negative age":                     {"phys", phys(`"age":-1`), 400, "expected an age"},
+		"an age of many centuries":           {"phys", phys(`"age":1e300`), 400, "expected an age"},
+		"a number that is too large":         {"phys", phys(`"age":1e999`), 400, "cannot be"},
+		"a negative statistic":               {"phys", phys(`"stats":[{"name":"load1","value":-1,"age":0}]`), 400, "non-negative value"},
+		"a statistic's name with a line end": {"phys", phys(`"stats":[{"name":"a\n","value":1,"age":0}]`), 400, "expected a name"},
+		"a statistic twice":                  {"phys", phys(`"stats":[{"name":"a1","value":1,"age":0},{"name":"a1","value":1,"age":0}]`), 400, "duplicate statistic"},
+		"too many statistics":                {"phys", phys(`"stats":[` + strings.Repeat(`{},`, 64) + `{}]`), 400, "at most 64 stats"},
+		"missing state":                      {"phys", phys(`"on_off":{"age":1,"counter":5,"node":"` + anID + `"}`), 400, "on_off: expected a state"},
+		"state too long":                     {"phys", state(`"state":"` + strings.Repeat("o", 17) + `"`), 400, "expected a state"},
+		"a negative counter":                 {"phys", state(`"counter":-1`), 400, "cannot be a number"},
+		"invalid node ID":                    {"phys", state(`"node":"www1"`), 400, "expected a node id"},
+		"1001 entries":                       {"phys", "[" + strings.Repeat(`{"name":"a"},`, 1000) + `{"name":"a"}]`, 413, "more than 1000"},
+		"a body that is too large":           {"phys", "[" + strings.Repeat(" ", maxBodyBytes), 413, "larger than 1048576"},
+		"invalid entry after a valid one":    {"phys", `[{"name":"app01","age":1},{"name":""}]`, 400, "at byte 27: "},
 	} {
 		h, k := newMirrored()
 		w := send(h, "POST", "/athena/mirror/"+tt.path, jsonKind, tt.body)
@@ -154,21 +154,21 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 			t.Errorf("%s: %d %q, want %d with %q", what, w.Code, w.Body, tt.status, tt.has)
 		}
 		if len(k.said) != 0 {
-			t.Errorf("%s: something of it was taken", what)
+			t.Errorf("%s: entries of a rejected body were accepted", what)
 		}
 	}
 	h, k := newMirrored()
-	refuses(t, send(h, "POST", "/athena/mirror/phys", formKind, "name=app01"), 415, "send application/json")
+	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", formKind, "name=app01"), 415, "send application/json")
 	w := send(h, "GET", "/athena/mirror/phys?h=app01", "", "")
-	if refuses(t, w, 405, "is not allowed for mirror/phys: use one of POST"); w.Header().Get("Allow") != "POST" {
-		t.Errorf("it allows %q", w.Header().Get("Allow"))
+	if checkErrorResponse(t, w, 405, "is not allowed for mirror/phys: use one of POST"); w.Header().Get("Allow") != "POST" {
+		t.Errorf("got Allow %q, want POST", w.Header().Get("Allow"))
 	}
 	k.err = errors.New(`physical "app01": state "x"`)
-	refuses(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 400, `physical "app01": state "x"`)
+	checkErrorResponse(t, send(h, "POST", "/athena/mirror/phys", jsonKind, saidPhys), 400, `physical "app01": state "x"`)
 }
 
 func TestMirrorAccessControl(t *testing.T) {
-	k := &taker{}
+	k := &mirrorSink{}
 	h := New(Config{Engine: newFake(), Mirror: k.take, Allow: func(p Part, a netip.Addr) bool { return p == PartMirror && a == addr("10.58.4.1") }})
 	ask := func(from, site string) int {
 		r := httptest.NewRequest(http.MethodPost, "/athena/mirror/phys", strings.NewReader(saidPhys))
@@ -182,12 +182,13 @@ func TestMirrorAccessControl(t *testing.T) {
 		return w.Code
 	}
 	if a, b, c := ask("10.58.4.1", ""), ask("10.58.4.2", ""), ask("10.58.4.1", "cross-site"); a != 200 || b != 403 || c != 403 {
-		t.Errorf("who may is answered %d, who may not %d, a page of another site %d", a, b, c)
+		t.Errorf("got %d for an allowed client, %d for another, %d for a cross-site request; want 200, 403, 403", a, b, c)
 	}
 }
 
-// target is an engine over real HTTP, and what it was sent.
-func target(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
+// startTarget serves h over HTTP and returns a Target for it, along with the requests that it
+// receives.
+func startTarget(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
 	t.Helper()
 	var sent []*http.Request
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -204,26 +205,26 @@ func target(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
 }
 
 func TestTargetTell(t *testing.T) {
-	k := &taker{listed: 2, differences: []string{"one"}}
-	to, sent := target(t, New(Config{Engine: newFake(), Mirror: k.take}))
+	k := &mirrorSink{listed: 2, differences: []string{"one"}}
+	to, sent := startTarget(t, New(Config{Engine: newFake(), Mirror: k.take}))
 	var said []node.Said
 	for range 1500 {
 		said = append(said, node.Said{Name: "app01"}, node.Said{Farm: true, Name: "reports", Members: []string{"app01"}})
 	}
 	told, err := to.Tell(t.Context(), said)
 	if err != nil || told.Listed != 8 || len(told.Differences) != 4 || told.Engine == "" {
-		t.Errorf("%+v, %v", told, err)
+		t.Errorf("got %+v, %v; want 8 listed and 4 differences", told, err)
 	}
 	var paths []string
 	for _, r := range *sent {
 		paths = append(paths, r.URL.Path)
 		if got := r.Header.Get("Authorization"); got != "Bearer a-token-of-16-bytes" {
-			t.Errorf("the token is sent as %q", got)
+			t.Errorf("got Authorization %q, want the bearer token", got)
 		}
 	}
 	farm, phys := "/athena/mirror/farm", "/athena/mirror/phys"
 	if !slices.Equal(paths, []string{farm, farm, phys, phys}) || len(k.said) != 3000 || !k.said[0].Farm {
-		t.Errorf("it was told %d by %v", len(k.said), paths)
+		t.Errorf("got %d entries through %v, want 3000 in two farm and two phys requests", len(k.said), paths)
 	}
 }
 
@@ -239,29 +240,29 @@ func TestTargetTellErrors(t *testing.T) {
 		h    http.Handler
 		want string
 	}{
-		"one that is not enabled":      {off, "status 403: mirroring is not enabled: on the target, set athena.mirror = true"},
-		"one that refuses us":          {New(Config{Engine: newFake(), Allow: func(Part, netip.Addr) bool { return false }}), "127.0.0.1 may not use mirror"},
-		"one that has another path":    {New(Config{Engine: newFake(), Path: "/ath"}), "status 404: unknown path"},
-		"a web server":                 {reply(200, "<html>"), "the response is not from an Athena API"},
-		"a web server with JSON":       {reply(200, "{}"), "the response is not from an Athena API"},
-		"a web server that redirects":  {http.RedirectHandler("/elsewhere", http.StatusFound), "unexpected status 302"},
-		"one that says hostile things": {reply(400, `{"error":"\u001b[2J`+strings.Repeat("x", 10000)+`"}`), "status 400: \ufffd[2Jxxx"},
+		"mirroring disabled":          {off, "status 403: mirroring is not enabled: on the target, set athena.mirror = true"},
+		"access denied":               {New(Config{Engine: newFake(), Allow: func(Part, netip.Addr) bool { return false }}), "127.0.0.1 may not use mirror"},
+		"different path":              {New(Config{Engine: newFake(), Path: "/ath"}), "status 404: unknown path"},
+		"a web server":                {reply(200, "<html>"), "the response is not from an Athena API"},
+		"a web server with JSON":      {reply(200, "{}"), "the response is not from an Athena API"},
+		"a web server that redirects": {http.RedirectHandler("/elsewhere", http.StatusFound), "unexpected status 302"},
+		"hostile error text":          {reply(400, `{"error":"\u001b[2J`+strings.Repeat("x", 10000)+`"}`), "status 400: \ufffd[2Jxxx"},
 	} {
-		to, _ := target(t, tt.h)
+		to, _ := startTarget(t, tt.h)
 		_, err := to.Tell(t.Context(), []node.Said{{Name: "app01"}})
 		if err == nil || !strings.Contains(err.Error(), tt.want) || len(err.Error()) > 400 {
 			t.Errorf("%s: %v, want %q", what, err, tt.want)
 		}
 	}
-	to, _ := target(t, off)
+	to, _ := startTarget(t, off)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := to.Tell(ctx, []node.Said{{Name: "app01"}}); !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "Post") {
-		t.Errorf("when it is over: %v", err)
+		t.Errorf("canceled: got %v, want a plain context.Canceled", err)
 	}
 }
 
-// A reply may be as long as it likes; what is kept of it is bounded.
+// Only a limited number of differences are kept from a response, and each is truncated.
 func TestTargetResponsesAreBounded(t *testing.T) {
 	many := `{"engine":"x","listed":1,"differences":[` + strings.TrimSuffix(strings.Repeat(`"`+strings.Repeat("d", 300)+`",`, 3000), ",") + `]}`
 	var told Told
@@ -271,11 +272,12 @@ func TestTargetResponsesAreBounded(t *testing.T) {
 		}
 	}
 	if len(told.Differences) != maxDifferences || len(told.Differences[0]) != maxRemoteTextBytes {
-		t.Errorf("%d differences, the first of %d bytes", len(told.Differences), len(told.Differences[0]))
+		t.Errorf("got %d differences, the first of %d bytes; want both at their limits", len(told.Differences), len(told.Differences[0]))
 	}
 }
 
-// FuzzReply: whatever another engine replies, what is kept of it may be shown, and is bounded.
+// FuzzReply checks that whatever is kept from a target's response is printable and within the
+// limits.
 func FuzzReply(f *testing.F) {
 	f.Add(200, []byte(`{"engine":"00ff-1","listed":2,"differences":["physical \"app09\" is not listed here"]}`))
 	f.Add(403, []byte(`{"error":"mirroring is not enabled"}`))
@@ -284,7 +286,7 @@ func FuzzReply(f *testing.F) {
 		var told Told
 		err := told.addReply(newReply(status, mediaTypeJSON, text))
 		if (err == nil) != (status == 200 && told.Engine != "") {
-			t.Fatalf("%d is %v, %+v", status, err, told)
+			t.Fatalf("status %d: got error %v with %+v", status, err, told)
 		}
 		shown := append(slices.Clone(told.Differences), told.Engine)
 		if err != nil {
@@ -292,7 +294,7 @@ func FuzzReply(f *testing.F) {
 		}
 		for _, s := range shown {
 			if node.Printable(s) != s || len(s) > 3*maxRemoteTextBytes+200 {
-				t.Fatalf("%q is shown", s)
+				t.Fatalf("unprintable or overlong text %q", s)
 			}
 		}
 		if len(told.Differences) > maxDifferences || told.Listed < 0 {

@@ -11,7 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// brief writes what was understood: arguments with commas, requests with semicolons between them, each value in brackets.
+// brief formats a parsed query, with commas between arguments, semicolons between requests and
+// brackets around values.
 func (q *query) brief() string {
 	var b strings.Builder
 	for i := range q.requestEnds {
@@ -37,26 +38,26 @@ func (q *query) brief() string {
 
 func TestQueryStrings(t *testing.T) {
 	for _, tt := range []struct{ name, raw, want string }{
-		{"nothing is no request", "", ""},
-		{"the mark alone is none", "E", ""},
+		{"empty", "", ""},
+		{"only the E prefix", "E", ""},
 		{"a word", "farm_one", "[farm_one]"},
 		{"words", "farm_one,farm_two", "[farm_one] , [farm_two]"},
 		{"a pair", "h=app01", "h=[app01]"},
 		{"a second equals sign is part of the value", "why=a=b", "why=[a=b]"},
-		{"quotes hold commas together", `f="%h,%c"`, "f=[%h,%c]"},
-		{"and semicolons", `f="a;b";h=x`, "f=[a;b] ; h=[x]"},
+		{"quoted comma", `f="%h,%c"`, "f=[%h,%c]"},
+		{"quoted semicolon", `f="a;b";h=x`, "f=[a;b] ; h=[x]"},
 		{"an empty value is quoted", `why=""`, "why=[]"},
 		{"quotes within quotes", `why="the \"disk\" \\ x"`, `why=[the "disk" \ x]`},
 		{"a word in quotes", `"farm_one",n=2`, "[farm_one] , n=[2]"},
 		{"several requests", "a;b,c;d", "[a] ; [b] , [c] ; [d]"},
-		{"nothing is unescaped without the mark", "h=a%2Cb", "h=[a%2Cb]"},
-		{"with it all is", "Eh=a%2Cb%3bc", "h=[a] , [b] ; [c]"},
-		{"the mark may be written twice for a name that must begin with E", "EEast", "[East]"},
-		{"a plus sign is a blank, as most clients write it", "Ewhy=a+b%2Bc", "why=[a b+c]"},
-		{"without the mark it is a plus sign", "why=a+b", "why=[a+b]"},
-		{"what is no escape stays", "Ef=%h%-8c%", "f=[%h%-8c%]"},
-		{"other scripts", "Ewhy=%C3%A4", "why=[ä]"},
-		{"a small e is no mark", "e%2C", "[e%2C]"},
+		{"no unescaping without the E prefix", "h=a%2Cb", "h=[a%2Cb]"},
+		{"unescaping with the E prefix", "Eh=a%2Cb%3bc", "h=[a] , [b] ; [c]"},
+		{"doubled E for a name that starts with E", "EEast", "[East]"},
+		{"plus is a space with the E prefix", "Ewhy=a+b%2Bc", "why=[a b+c]"},
+		{"plus is literal without the E prefix", "why=a+b", "why=[a+b]"},
+		{"invalid escapes are kept", "Ef=%h%-8c%", "f=[%h%-8c%]"},
+		{"non-ASCII text", "Ewhy=%C3%A4", "why=[ä]"},
+		{"lower-case e is not a prefix", "e%2C", "[e%2C]"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var q query
@@ -73,22 +74,22 @@ func TestQueryStrings(t *testing.T) {
 func TestQueryErrorsReportPosition(t *testing.T) {
 	for _, tt := range []struct{ name, raw, want string }{
 		{"an argument is missing at the end", "a,", "at byte 3: expected a name or key=value"},
-		{"one is missing at the beginning", ",a", "at byte 1: expected a name or key=value"},
-		{"one is missing between", "a,,b", "at byte 3: expected a name"},
+		{"missing first argument", ",a", "at byte 1: expected a name or key=value"},
+		{"missing middle argument", "a,,b", "at byte 3: expected a name"},
 		{"a request is missing", "a;", "at byte 3: expected a name"},
 		{"a key is missing", "a,=b", "at byte 3: expected a name before the equals sign"},
 		{"a value is missing", "h=,b", `at byte 3: expected a value for "h"`},
 		{"a quote is not closed", `a,f="%h`, "at byte 5: missing closing quote"},
-		{"a quote is closed by none that is escaped", `f="%h\"`, "at byte 3: missing closing quote"},
-		{"something follows a quote", `f="%h"x`, "at byte 7: expected a comma"},
-		{"a quote stands in a value", `h=a"b"`, `at byte 4: unexpected "`},
-		{"a quote stands in a word", `a"b"`, `at byte 2: unexpected "`},
-		{"a quote stands in a key", `a"=b`, `at byte 2: unexpected "`},
+		{"closing quote is escaped", `f="%h\"`, "at byte 3: missing closing quote"},
+		{"text after a closing quote", `f="%h"x`, "at byte 7: expected a comma"},
+		{"quote inside a value", `h=a"b"`, `at byte 4: unexpected "`},
+		{"quote inside a word", `a"b"`, `at byte 2: unexpected "`},
+		{"quote inside a key", `a"=b`, `at byte 2: unexpected "`},
 		{"control characters", "Eh=a%0Ab", "at byte 5: expected UTF-8 text"},
-		{"the NUL", "Eh=%00", "at byte 4: expected UTF-8 text"},
-		{"bytes that are no text", "Ewhy=ab%ff", "at byte 8: expected UTF-8 text"},
-		{"text that was shortened", "why=\xe2\x82", "at byte 5: expected UTF-8 text"},
-		{"positions are those of what was sent", "E%68=a%2C%2Cb", "at byte 10: expected a name"},
+		{"NUL byte", "Eh=%00", "at byte 4: expected UTF-8 text"},
+		{"invalid UTF-8", "Ewhy=ab%ff", "at byte 8: expected UTF-8 text"},
+		{"truncated UTF-8", "why=\xe2\x82", "at byte 5: expected UTF-8 text"},
+		{"positions refer to the escaped query", "E%68=a%2C%2Cb", "at byte 10: expected a name"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var q query
@@ -106,19 +107,19 @@ func TestQueryStringLimits(t *testing.T) {
 		t.Error(err)
 	}
 	if err := q.parseQueryString(strings.Repeat("a", maxQueryBytes+1)); err == nil || errorStatusCode(err) != http.StatusRequestEntityTooLarge {
-		t.Errorf("a byte more: %v", err)
+		t.Errorf("one byte over the limit: got %v, want a 413 error", err)
 	}
 	if err := q.parseQueryString(strings.Repeat("a,", maxArgs-1) + "a;a"); err != nil {
 		t.Error(err)
 	}
 	want := fmt.Sprintf("at byte %d: expected at most 128 arguments", 2*maxArgs+1)
 	if err := q.parseQueryString(strings.Repeat("a,", maxArgs) + "a"); err == nil || !strings.HasPrefix(err.Error(), want) {
-		t.Errorf("an argument more: %v, want %s", err, want)
+		t.Errorf("one argument over the limit: got %v, want %s", err, want)
 	}
 }
 
-// write returns a query string that means the arguments.
-func write(requests [][]arg) string {
+// formatQuery returns a query string with the given requests and arguments.
+func formatQuery(requests [][]arg) string {
 	var b strings.Builder
 	for i, args := range requests {
 		if i > 0 {
@@ -137,7 +138,7 @@ func write(requests [][]arg) string {
 	return b.String()
 }
 
-// escapeSome escapes what drawn says of each byte, and what has to be.
+// escapeSome percent-encodes randomly chosen bytes, and all bytes that require it.
 func escapeSome(t *rapid.T, s string) string {
 	var b strings.Builder
 	for i := range len(s) {
@@ -159,7 +160,7 @@ func TestQueryRoundTrip(t *testing.T) {
 	all := rapid.SliceOfN(rapid.SliceOfN(one, 1, 6), 1, maxRequestsPerGET)
 	rapid.Check(t, func(t *rapid.T) {
 		requests := all.Draw(t, "requests")
-		text := write(requests)
+		text := formatQuery(requests)
 		raw := "E" + escapeSome(t, text)
 		if text[0] != 'E' && rapid.Bool().Draw(t, "as it is") {
 			raw = text
@@ -184,7 +185,7 @@ func TestQueryRoundTrip(t *testing.T) {
 	})
 }
 
-// FuzzQuery reads any query string, and sends it to every path.
+// FuzzQuery parses an arbitrary query string and sends it to every path.
 func FuzzQuery(f *testing.F) {
 	for _, s := range []string{
 		"", "E", "EE", "farm_one,farm_two", `Eh=app01,f="%h,%c"`, "h=app*,g=farm_one,f=%-9h|%{load1}",
@@ -206,12 +207,12 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
-// checkQuery checks what is true of every query string.
+// checkQuery checks the invariants of parsing any query string.
 func checkQuery(t *testing.T, raw string) {
 	var q query
 	if err := q.parseQueryString(raw); err != nil {
 		if e, ok := errors.AsType[*syntaxError](err); ok && (e.position < 1 || e.position > len(raw)+1) {
-			t.Errorf("byte %d of %d: %v", e.position, len(raw), err)
+			t.Errorf("error position %d is outside the %d bytes: %v", e.position, len(raw), err)
 		}
 		return
 	}
@@ -225,10 +226,10 @@ func checkQuery(t *testing.T, raw string) {
 	}
 	for _, a := range q.args {
 		if q.decoded[a.valueOffset:a.valueOffset+len(a.value)] != a.value || !strings.HasPrefix(q.decoded[a.offset:], a.key) {
-			t.Errorf("%+v is not where it says", a)
+			t.Errorf("argument %+v has wrong offsets", a)
 		}
 	}
-	// Escaped as a whole it is the same.
+	// The fully escaped query must parse the same.
 	var all strings.Builder
 	for i := range len(q.decoded) {
 		fmt.Fprintf(&all, "%%%02x", q.decoded[i])
@@ -238,6 +239,6 @@ func checkQuery(t *testing.T, raw string) {
 		return
 	}
 	if err := again.parseQueryString("E" + all.String()); err != nil || again.brief() != q.brief() {
-		t.Errorf("%q is %s, escaped %s, %v", raw, q.brief(), again.brief(), err)
+		t.Errorf("%q parses as %s, but escaped as %s, %v", raw, q.brief(), again.brief(), err)
 	}
 }

@@ -26,17 +26,17 @@ func TestBodies(t *testing.T) {
 			`app01 load1=0.4; app02 off (a "b")`,
 		},
 		{"a list as a name", jsonKind, `{"name":["app01","app02"],"health":"down"}`, "app01 down; app02 down"},
-		{"statistics of their own", jsonKind, `{"name":"app01","stats":{"load1":1e1,"db":17}}`, "app01 load1=10 db=17"},
-		{"a form out of a file", formKind, "\ufeffh=app01&load1= 0.4\r\n", "app01 load1=0.4"},
-		{"JSON that is called a form", formKind, `{"h":"app01"}`, "app01"},
+		{"nested stats object", jsonKind, `{"name":"app01","stats":{"load1":1e1,"db":17}}`, "app01 load1=10 db=17"},
+		{"form with a BOM and CRLF", formKind, "\ufeffh=app01&load1= 0.4\r\n", "app01 load1=0.4"},
+		{"JSON sent as a form", formKind, `{"h":"app01"}`, "app01"},
 		{"PowerShell's UTF-16", jsonKind, "\xff\xfe" + strings.Join(strings.Split(`{"h":"app01"}`, ""), "\x00") + "\x00", "app01"},
-		{"capitals count in statistics alone", jsonKind, `{"Name":"app01","State":"OFF","Load1":1}`, "app01 off Load1=1"},
+		{"only statistic names are case-sensitive", jsonKind, `{"Name":"app01","State":"OFF","Load1":1}`, "app01 off Load1=1"},
 		{"a pattern", jsonKind, `{"name":"app*"}`, "app01; app02"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
-			says(t, send(h, http.MethodPost, "/athena/update/phys", tt.kind, tt.body), 200, "")
-			if got := words(f.told); got != tt.want {
+			checkResponse(t, send(h, http.MethodPost, "/athena/update/phys", tt.kind, tt.body), 200, "")
+			if got := formatUpdates(f.told); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
@@ -56,35 +56,35 @@ func TestInvalidBodiesAreRejected(t *testing.T) {
 		{"a form with a newline", formKind, "h=app01&state=off&why=a%0ab", 400, "at byte 19: expected UTF-8 text"},
 		{"a form with a bad value", formKind, "h=app01&load1=-1", 400, "at byte 15: expected a non-negative number"},
 		{"Latin-1", jsonKind, `{"h":"app01","state":"off","why":"L` + "\xfcfter\"}", 400, "invalid UTF-8 in the body at byte 36"},
-		{"no JSON", jsonKind, "h=app01", 400, "at byte 1: invalid JSON"},
+		{"not JSON", jsonKind, "h=app01", 400, "at byte 1: invalid JSON"},
 		{"JSON that ends early", jsonKind, `{"h":"app01"`, 400, "at byte 13: invalid JSON"},
-		{"JSON that does not end", jsonKind, `{"h":"app01"} {}`, 400, "at byte 15: unexpected data after"},
+		{"data after the JSON value", jsonKind, `{"h":"app01"} {}`, 400, "at byte 15: unexpected data after"},
 		{"neither object nor list", jsonKind, `"app01"`, 400, "at byte 1: expected an object"},
-		{"a list of texts", jsonKind, `[{"h":"app01"}, "app02"]`, 400, "at byte 17: expected an object"},
+		{"string in the list", jsonKind, `[{"h":"app01"}, "app02"]`, 400, "at byte 17: expected an object"},
 		{"an empty list", jsonKind, `[]`, 400, "expected the name of a physical"},
 		{"an empty object", jsonKind, `[{"h":"app01"},{}]`, 400, "expected the name of a physical in each request"},
 		{"null", jsonKind, `{"h":"app01","load1":null}`, 400, `at byte 22: expected a string, a number, true or false for "load1"`},
 		{"an object in an object", jsonKind, `{"h":"app01","load1":{"x":1}}`, 400, "at byte 22: expected a string"},
 		{"a list in a list", jsonKind, `{"h":["app01",["app02"]]}`, 400, "at byte 15: expected a string"},
-		{"another entity among statistics", jsonKind, `{"h":"app01","stats":{"db":17,"h":"app02"}}`, 400, `at byte 31: "h" is a reserved name`},
-		{"a state among statistics", jsonKind, `{"h":"app01","stats":{"state":"off"}}`, 400, `at byte 23: "state" is a reserved name`},
+		{"name key inside stats", jsonKind, `{"h":"app01","stats":{"db":17,"h":"app02"}}`, 400, `at byte 31: "h" is a reserved name`},
+		{"state key inside stats", jsonKind, `{"h":"app01","stats":{"state":"off"}}`, 400, `at byte 23: "state" is a reserved name`},
 		{"lists of statistics", jsonKind, `{"h":"app01","stats":{"load1":[1,2]}}`, 400, "at byte 31: expected a string"},
 		{"a key twice", jsonKind, `{"h":"app01","load1":1,"load1":2}`, 400, `at byte 24: "load1" is given twice`},
 		{"a number that is too large", jsonKind, `{"h":"app01","load1":1e999}`, 400, "at byte 22: expected a non-negative number"},
 		{"a key without a name", jsonKind, `{"":"app01"}`, 400, "at byte 2: expected a name"},
 		{"control characters", jsonKind, `{"h":"app01\n"}`, 400, "expected UTF-8 text"},
-		{"somebody unknown among others", jsonKind, `[{"h":"app01"},{"h":"app09"}]`, 404, `unknown physical "app09"`},
-		{"another kind", "text/plain", "h=app01", 415, "send application/x-www-form-urlencoded or application/json"},
-		{"no kind", "", "h=app01", 415, "send application/x-www-form-urlencoded"},
+		{"one unknown physical among others", jsonKind, `[{"h":"app01"},{"h":"app09"}]`, 404, `unknown physical "app09"`},
+		{"unsupported content type", "text/plain", "h=app01", 415, "send application/x-www-form-urlencoded or application/json"},
+		{"no content type", "", "h=app01", 415, "send application/x-www-form-urlencoded"},
 		{"too large", formKind, "h=app01&why=" + strings.Repeat("x", maxBodyBytes), 413, "larger than 1048576 bytes"},
 		{"too many requests", formKind, strings.Repeat("h=app01&load1=1&", 1001) + "h=app01", 413, "more than 1000"},
 		{"too many arguments", jsonKind, `{"h":[` + strings.Repeat(`"app01",`, 128) + `"app01"]}`, 400, "at most 128 arguments"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, f := newHandler()
-			refuses(t, send(h, http.MethodPost, "/athena/update/phys", tt.kind, tt.body), tt.status, tt.has)
+			checkErrorResponse(t, send(h, http.MethodPost, "/athena/update/phys", tt.kind, tt.body), tt.status, tt.has)
 			if len(f.told) != 0 {
-				t.Errorf("told: %s", words(f.told))
+				t.Errorf("got updates %s, want none", formatUpdates(f.told))
 			}
 		})
 	}
@@ -92,32 +92,32 @@ func TestInvalidBodiesAreRejected(t *testing.T) {
 
 func TestAPOSTHasItsArgumentsInItsBody(t *testing.T) {
 	h, f := newHandler()
-	refuses(t, send(h, http.MethodPost, "/athena/update/phys?h=app01", formKind, "load1=1"), 400, "in the body")
+	checkErrorResponse(t, send(h, http.MethodPost, "/athena/update/phys?h=app01", formKind, "load1=1"), 400, "in the body")
 	if len(f.told) != 0 {
-		t.Errorf("told: %s", words(f.told))
+		t.Errorf("got updates %s, want none", formatUpdates(f.told))
 	}
 }
 
 func TestAThousandUpdatesFitIntoOneBody(t *testing.T) {
 	h, f := newHandler()
 	body := strings.TrimSuffix(strings.Repeat("h=app01&load1=0.25&db=17&", 1000), "&")
-	says(t, send(h, http.MethodPost, "/athena/update/phys", formKind, body), 200, "")
+	checkResponse(t, send(h, http.MethodPost, "/athena/update/phys", formKind, body), 200, "")
 	if len(f.told) != 1000 {
-		t.Errorf("%d were told", len(f.told))
+		t.Errorf("got %d updates, want 1000", len(f.told))
 	}
 }
 
 func TestABodyHoldsAtMostAThousandRequests(t *testing.T) {
 	var q query
 	if err := q.parseForm(strings.Repeat("a&n=2&", 999)+"a", isFarmArg); err != nil || len(q.requestEnds) != 1000 {
-		t.Errorf("%d requests: %v", len(q.requestEnds), err)
+		t.Errorf("got %d requests, error %v; want 1000", len(q.requestEnds), err)
 	}
 	for name, err := range map[string]error{
 		"form": new(query).parseForm(strings.Repeat("a&n=2&", 1000)+"a", isFarmArg),
 		"JSON": new(query).parseJSON([]byte("[" + strings.Repeat("{},", 1000) + "{}]")),
 	} {
 		if err == nil || errorStatusCode(err) != http.StatusRequestEntityTooLarge {
-			t.Errorf("a %s with one more: %v", name, err)
+			t.Errorf("%s with 1001 requests: got %v, want a 413 error", name, err)
 		}
 	}
 }
@@ -131,12 +131,11 @@ func TestBalanceByPOST(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newHandler()
-			says(t, send(h, http.MethodPost, "/athena/balance", tt.kind, tt.body), 200, tt.want)
+			checkResponse(t, send(h, http.MethodPost, "/athena/balance", tt.kind, tt.body), 200, tt.want)
 		})
 	}
 }
 
-// A query string, a form and JSON that say the same are the same.
 func TestQueryFormAndJSONAreEquivalent(t *testing.T) {
 	name := rapid.SampledFrom([]string{"app01", "app02", "db01"})
 	rapid.Check(t, func(t *rapid.T) {
@@ -146,7 +145,7 @@ func TestQueryFormAndJSONAreEquivalent(t *testing.T) {
 			h, why := name.Draw(t, "name"), rapid.StringMatching(`[ -~ä]{1,10}`).Draw(t, "why")
 			load := rapid.Float64Range(0, 1e9).Draw(t, "load")
 			text := string(appendNumber(nil, load))
-			grammar = append(grammar, write([][]arg{{
+			grammar = append(grammar, formatQuery([][]arg{{
 				{key: "h", value: h}, {key: "load1", value: text}, {key: "state", value: "off"}, {key: "why", value: why},
 			}}))
 			form = append(form, fmt.Sprintf("h=%s&load1=%s&state=off&why=%s", h, text, url.QueryEscape(why)))
@@ -156,23 +155,23 @@ func TestQueryFormAndJSONAreEquivalent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		said := func(method, query, kind, body string) string {
+		apply := func(method, query, kind, body string) string {
 			h, f := newHandler()
 			if w := send(h, method, "/athena/update/phys"+query, kind, body); w.Code != 200 {
 				t.Fatalf("%s %s: %d %s", query, body, w.Code, w.Body)
 			}
-			return words(f.told)
+			return formatUpdates(f.told)
 		}
-		want := said("GET", "?E"+url.QueryEscape(strings.Join(grammar, ";")), "", "")
+		want := apply("GET", "?E"+url.QueryEscape(strings.Join(grammar, ";")), "", "")
 		for kind, body := range map[string]string{formKind: strings.Join(form, "&"), jsonKind: string(asJSON)} {
-			if got := said("POST", "", kind, body); got != want {
+			if got := apply("POST", "", kind, body); got != want {
 				t.Errorf("%s: %s, want %s", body, got, want)
 			}
 		}
 	})
 }
 
-// checkReply checks what is true of every reply.
+// checkReply checks the invariants of every response.
 func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine *fake, most int) {
 	t.Helper()
 	body := w.Body.String()
@@ -182,17 +181,17 @@ func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine 
 		t.Errorf("%s: status %d: %s", path, w.Code, body)
 	}
 	odd := func(r rune) bool { return r != '\n' && r != '\t' && !unicode.IsPrint(r) }
-	if i := strings.IndexFunc(body, odd); i >= 0 && !strings.Contains(path, "status") { // a format may hold what it likes
-		t.Errorf("%s: %q holds %q", path, body, body[i:])
+	if i := strings.IndexFunc(body, odd); i >= 0 && !strings.Contains(path, "status") { // a status format may contain any character
+		t.Errorf("%s: %q has an unprintable character at %q", path, body, body[i:])
 	}
 	if w.Code != 200 && w.Code != 503 && (!strings.HasPrefix(body, "error: ") || strings.Count(body, "\n") != 1) {
-		t.Errorf("%s: %d %q is not one line of error", path, w.Code, body)
+		t.Errorf("%s: got %d %q, want a one-line error", path, w.Code, body)
 	}
 	if w.Code != 200 && len(engine.told) > 0 || len(engine.told) > most {
-		t.Errorf("%s: %d, and yet %d updates", path, w.Code, len(engine.told))
+		t.Errorf("%s: status %d with %d updates, which are too many", path, w.Code, len(engine.told))
 	}
 	if n := engine.assigned(); w.Code != 200 && w.Code != 503 && n > 0 {
-		t.Errorf("%s: %d, and yet %d assignments", path, w.Code, n)
+		t.Errorf("%s: status %d with %d assignments, want none", path, w.Code, n)
 	}
 	for _, u := range engine.told {
 		for _, s := range u.Stats {
@@ -201,7 +200,7 @@ func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine 
 			}
 		}
 		if indexInvalidChar(u.Name) >= 0 || indexInvalidChar(u.Why) >= 0 {
-			t.Errorf("%s: %+v", path, u)
+			t.Errorf("%s: update with invalid characters: %+v", path, u)
 		}
 	}
 }

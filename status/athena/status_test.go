@@ -23,20 +23,20 @@ const app02 = `name=app02 farm=farm_one url=http://app02.example:8080 kind=physi
 func TestStatus(t *testing.T) {
 	for _, tt := range []struct{ name, target, body string }{
 		{"all fields", "phys?h=app01,g=farm_one", app01},
-		{"all fields of one that is down", "phys?app02", app02},
-		{"the word text is no format", "phys?app02,f=text", app02},
-		{"everybody", `phys?f="%h@%g "`, "app01@farm_one \napp02@farm_one \napp01@farm_two \nwww1@farm_two \ndb01@East \n"},
-		{"everybody of a farm", "phys?g=farm_two,f=%h", "app01\nwww1\n"},
+		{"all fields of a member that is down", "phys?app02", app02},
+		{"f=text is the default format", "phys?app02,f=text", app02},
+		{"all members", `phys?f="%h@%g "`, "app01@farm_one \napp02@farm_one \napp01@farm_two \nwww1@farm_two \ndb01@East \n"},
+		{"all members of a farm", "phys?g=farm_two,f=%h", "app01\nwww1\n"},
 		{"a pattern", "phys?h=*0*1,f=%h", "app01\napp01\ndb01\n"},
-		{"several, in the order asked, each once", "phys?h=www1,h=app*,h=app02,f=%h", "www1\napp01\napp02\napp01\n"},
-		{"nodes are told from physicals", `phys?g=farm_two,f="%h:%k"`, "app01:physical\nwww1:node\n"},
+		{"several names in request order without duplicates", "phys?h=www1,h=app*,h=app02,f=%h", "www1\napp01\napp02\napp01\n"},
+		{"kind distinguishes nodes from physicals", `phys?g=farm_two,f="%h:%k"`, "app01:physical\nwww1:node\n"},
 		{"several requests", "phys?db01,f=%h;www1,f=%g;db01,f=%h", "db01\nfarm_two\ndb01\n"},
 		{
-			"no request at all", "farm", "name=farm_one state=on health=up why=- since=- members=0 fit=0 names=- " +
+			"empty query", "farm", "name=farm_one state=on health=up why=- since=- members=0 fit=0 names=- " +
 				"chain=\"byAge 6,byLoad\" chosen=0 forward_off=- forward_down=-\nname=farm_two",
 		},
 		{"a farm that is off", "farm?empty,f=%o:%t:%r:%D", "off:90:closed for the winter:http://sorry.example/later?x=1\n"},
-		{"the farm's code is a name's, too", "farm?g=East,f=%g", "East\n"},
+		{"g selects a farm by name", "farm?g=East,f=%g", "East\n"},
 		{
 			"the engine", "engine?true",
 			"name=www1 id=00ff version=1.0 uptime=60 farms=4 physicals=3 nodes=1 queries=0 taken=0 mirrored=0 mirrors=- refused=0\n",
@@ -58,9 +58,9 @@ func TestStatus(t *testing.T) {
 func TestStatusOfDrainingMember(t *testing.T) {
 	h, f := newHandler()
 	f.physes[4].Standing, f.physes[4].Fit, f.physes[4].Why = node.Standing{Drain: true, Why: "update"}, false, "drain: update"
-	says(t, get(h, `/athena/status/phys?db01,f="%o:%u:%i:%x:%r"`), 200, "drain:up:in:no:update\n")
-	f.physes[4].Standing.Off = true // which an engine should not say
-	says(t, get(h, `/athena/status/phys?db01,f="%o"`), 200, "off\n")
+	checkResponse(t, get(h, `/athena/status/phys?db01,f="%o:%u:%i:%x:%r"`), 200, "drain:up:in:no:update\n")
+	f.physes[4].Standing.Off = true // an engine should never set both
+	checkResponse(t, get(h, `/athena/status/phys?db01,f="%o"`), 200, "off\n")
 }
 
 func TestStatusRejectsInvalidQueries(t *testing.T) {
@@ -72,21 +72,21 @@ func TestStatusRejectsInvalidQueries(t *testing.T) {
 		{"an unknown physical", "phys?h=app09", 404, `unknown physical "app09"; known: app01, app02, www1, db01`},
 		{"an unknown physical of a farm", "phys?h=app09,g=farm_two", 404, `known: app01, www1`},
 		{"an unknown farm", "phys?g=nobody", 404, `unknown farm "nobody"; known: farm_one, farm_two, East`},
-		{"a pattern that fits nothing", "farm?x*", 404, `unknown farm "x*"`},
+		{"pattern without a match", "farm?x*", 404, `unknown farm "x*"`},
 		{"an unknown engine", "engine?h=other", 404, `unknown engine "other"; known: www1`},
 		{"an unknown code", "farm?%{x}=1", 400, "at byte 1: "},
 		{"an unknown code in a format", "farm?h=East,f=\"%h %Z\"", 400, `at byte 15: unknown farm code "Z"`},
-		{"a format that is escaped and does not say so", "farm?f=%22%25h%22", 400, "; a URL-encoded query string must begin with E"},
+		{"escaped format without the E prefix", "farm?f=%22%25h%22", 400, "; a URL-encoded query string must begin with E"},
 		{"two formats", "phys?f=%h,f=%o", 400, "at byte 6: the format is given twice"},
 		{"two farms", "phys?g=East,g=farm_one", 400, "at byte 8: the farm is given twice"},
 		{"text and JSON at once", "phys?f=json;f=%h", 400, "at byte 8: cannot combine a format with f=json"},
-		{"statistics select nothing", "phys?h=app01,load1=3", 400, `at byte 9: cannot select by "load1"`},
+		{"cannot select by statistic", "phys?h=app01,load1=3", 400, `at byte 9: cannot select by "load1"`},
 		{"an empty name", `phys?h=""`, 400, "at byte 4: expected the name of a physical"},
 		{"a backslash in a name", `phys?h="a\n"`, 400, `at byte 5: invalid escape: only \\ and \"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newHandler()
-			refuses(t, get(h, "/athena/status/"+tt.target), tt.status, tt.has)
+			checkErrorResponse(t, get(h, "/athena/status/"+tt.target), tt.status, tt.has)
 		})
 	}
 }
@@ -100,7 +100,7 @@ func TestStatusAsJSON(t *testing.T) {
 	}
 	if len(phys) != 2 || phys[0]["name"] != "app01" || phys[0]["fit"] != true ||
 		phys[0]["capacity"] != 4.0 || phys[1]["capacity"] != nil {
-		t.Errorf("%s", w.Body)
+		t.Errorf("unexpected JSON: %s", w.Body)
 	}
 	if stats, _ := phys[0]["stats"].(map[string]any); stats["load1"] != 0.4 || len(stats) != 2 {
 		t.Errorf("statistics: %v", phys[0]["stats"])
@@ -110,8 +110,8 @@ func TestStatusAsJSON(t *testing.T) {
 		{"/athena/status/debug?true", "application/json"},
 		{"/athena/balance?farm_one", "application/json"},
 		{"/athena/balance?nobody", "application/json"},
-		{"/athena/status/farm?f=%h", "text/plain; charset=utf-8"},  // it asks for text
-		{"/athena/update/phys?app01", "text/plain; charset=utf-8"}, // it has nothing to say
+		{"/athena/status/farm?f=%h", "text/plain; charset=utf-8"},  // an explicit format overrides Accept
+		{"/athena/update/phys?app01", "text/plain; charset=utf-8"}, // the body is empty
 	} {
 		path, raw, _ := strings.Cut(tt.target, "?")
 		r := httptest.NewRequest(http.MethodGet, path, nil)
@@ -131,32 +131,32 @@ func TestRequestCounters(t *testing.T) {
 	get(h, "/athena/update/phys?h=app01,h=app02")
 	get(h, "/athena/nonsense")
 	get(h, "/athena/balance?nobody")
-	says(t, get(h, "/athena/status/engine?f=%q:%U:%R"), 200, "3:2:2\n")
+	checkResponse(t, get(h, "/athena/status/engine?f=%q:%U:%R"), 200, "3:2:2\n")
 
-	// Another handler goes on.
+	// A new handler continues with the same counters.
 	counts := new(Counts)
 	get(New(Config{Engine: newFake(), Counts: counts}), "/athena/balance?farm_one")
-	says(t, get(New(Config{Engine: newFake(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")
+	checkResponse(t, get(New(Config{Engine: newFake(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")
 }
 
 func TestResponseSizeLimit(t *testing.T) {
 	h, f := newHandler()
 	f.physes = []Phys{{Name: "app01", Farm: "big", URL: "http://" + strings.Repeat("x", maxResponseBytes/8)}}
-	refuses(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "request fewer entries")
+	checkErrorResponse(t, get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*"), 413, "request fewer entries")
 	w := get(h, "/athena/status/phys?"+strings.Repeat("h=*;", 15)+"h=*,f=json")
-	says(t, w, 413, `{"error":"the response would exceed 16777216 bytes: request fewer entries"}`+"\n")
+	checkResponse(t, w, 413, `{"error":"the response would exceed 16777216 bytes: request fewer entries"}`+"\n")
 	for range 16 {
 		f.physes = append(f.physes, f.physes[0])
 	}
 	const instead = "the response would exceed 16777216 bytes: request status/farm, then " +
 		"status/phys?g=FARM for each farm"
-	refuses(t, get(h, "/athena/status/debug?true"), 413, instead)
+	checkErrorResponse(t, get(h, "/athena/status/debug?true"), 413, instead)
 	r := httptest.NewRequest(http.MethodGet, "/athena/status/debug", nil)
 	r.RemoteAddr = "127.0.0.1:1"
 	r.Header.Set("Accept", "application/json")
 	w = httptest.NewRecorder()
 	h.ServeHTTP(w, r)
-	says(t, w, 413, `{"error":"`+instead+"\"}\n")
+	checkResponse(t, w, 413, `{"error":"`+instead+"\"}\n")
 }
 
 func TestDebugStatusAsJSON(t *testing.T) {
@@ -180,7 +180,7 @@ func TestDebugStatusAsJSON(t *testing.T) {
 		}
 		if all.Engine.Name != "www1" || len(all.Farms) != len(f.farms) || all.Farms == nil || len(all.Physicals) != members ||
 			members > 0 && (all.Physicals[0]["name"] != "app01" || all.Farms[0]["name"] != "farm_one") {
-			t.Errorf("of %d members: %s", members, w.Body)
+			t.Errorf("%d members: unexpected JSON: %s", members, w.Body)
 		}
 	}
 }
@@ -191,9 +191,9 @@ func TestUnknownErrorListsAtMost32Names(t *testing.T) {
 		f.physes = append(f.physes, Phys{Name: fmt.Sprintf("p%02d", i), Farm: "big"})
 	}
 	w := get(h, "/athena/status/phys?h=x,g=big")
-	refuses(t, w, 404, "p31 and 8 more")
+	checkErrorResponse(t, w, 404, "p31 and 8 more")
 	if strings.Contains(w.Body.String(), "p32") {
-		t.Errorf("%s", w.Body)
+		t.Errorf("the error lists more than 32 names: %s", w.Body)
 	}
 }
 
@@ -203,7 +203,7 @@ func TestPatterns(t *testing.T) {
 		name := rapid.StringMatching(`[ab]{0,10}`).Draw(t, "name")
 		want := regexp.MustCompile("^" + strings.ReplaceAll(pattern, "*", ".*") + "$").MatchString(name)
 		if got := matchWildcard(pattern, name); got != want {
-			t.Errorf("%q fits %q: %v, want %v", name, pattern, got, want)
+			t.Errorf("name %q, pattern %q: got %v, want %v", name, pattern, got, want)
 		}
 	})
 }

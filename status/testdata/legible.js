@@ -1,5 +1,5 @@
-// Lists what keeps somebody from reading or using the page: text below a contrast of 4.5 (WCAG 1.4.3), a page wider than its window
-// (1.4.10), a link or a field without a name (4.1.2), an id that is there twice.
+// Lists accessibility problems of the page: text contrast below 4.5 (WCAG 1.4.3), a page wider than
+// its window (1.4.10), links or fields without a name (4.1.2), and duplicate IDs.
 (() => {
   const wrong = [];
   const colours = (text) => [...text.matchAll(/rgb\((\d+), (\d+), (\d+)\)/g)].map((m) => m.slice(1).map(Number));

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// serve answers each request on a connection with what answer returns, and closes the connection when that is "".
+// serve starts a server that responds to each request with the text that answer returns. It closes
+// the connection if the text is empty.
 func serve(t *testing.T, answer func(*http.Request, int) string) netip.AddrPort {
 	t.Helper()
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -29,13 +30,13 @@ func serve(t *testing.T, answer func(*http.Request, int) string) netip.AddrPort 
 			if err != nil {
 				return
 			}
-			go converse(c, func(r *http.Request) string { return answer(r, int(nth.Add(1))) })
+			go serveConn(c, func(r *http.Request) string { return answer(r, int(nth.Add(1))) })
 		}
 	}()
 	return netip.MustParseAddrPort(ln.Addr().String())
 }
 
-func converse(c net.Conn, answer func(*http.Request) string) {
+func serveConn(c net.Conn, answer func(*http.Request) string) {
 	defer c.Close()
 	for in := bufio.NewReader(c); ; {
 		req, err := http.ReadRequest(in)
@@ -52,7 +53,7 @@ func converse(c net.Conn, answer func(*http.Request) string) {
 	}
 }
 
-func good(n int) string {
+func okResponse(n int) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", n, strings.Repeat("x", n))
 }
 
@@ -77,40 +78,40 @@ func TestGoodResponses(t *testing.T) {
 		if r.Close {
 			closing.Add(1)
 		}
-		return good(700_000)
+		return okResponse(700_000)
 	})
 	spec := Spec{Addr: addr, Path: "/x", Length: 700_000, Conns: 4}
 	t.Run("keep-alive", func(t *testing.T) {
 		r := run(t, spec)
 		if r.Requests == 0 || r.Bad() > 0 || r.Open != 4 {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want only good responses and 4 open connections", r)
 		}
 		if r.P50 <= 0 || r.P50 > r.P99 || r.P99 > r.P999 || r.P999 > r.Max {
-			t.Errorf("latencies %+v", r)
+			t.Errorf("latency percentiles are not in order: %+v", r)
 		}
 		if least := int64(r.Requests) * 700_000; r.Bytes < least {
-			t.Errorf("%d bytes of at least %d", r.Bytes, least)
+			t.Errorf("got %d bytes, want at least %d", r.Bytes, least)
 		}
 	})
-	t.Run("a connection for each", func(t *testing.T) {
+	t.Run("connection per request", func(t *testing.T) {
 		s := spec
 		s.Close = true
 		if r := run(t, s); r.Requests == 0 || r.Bad() > 0 || int(closing.Load()) < r.Requests {
-			t.Errorf("%+v, %d asked to close", r, closing.Load())
+			t.Errorf("got %+v and %d requests with Connection: close, want it on all", r, closing.Load())
 		}
 	})
 	t.Run("post", func(t *testing.T) {
 		s := spec
 		s.PostBytes = 300_000
 		if r := run(t, s); r.Requests == 0 || r.Bad() > 0 || posted.Load() < int64(r.Requests)*300_000 {
-			t.Errorf("%+v, %d bytes came", r, posted.Load())
+			t.Errorf("got %+v and %d body bytes, want 300000 per request", r, posted.Load())
 		}
 	})
 	t.Run("idle", func(t *testing.T) {
-		small := serve(t, func(*http.Request, int) string { return good(2) })
+		small := serve(t, func(*http.Request, int) string { return okResponse(2) })
 		s := Spec{Addr: small, Path: "/", Length: 2, Conns: 20, Idle: true, Duration: 3 * moment}
 		if r := run(t, s); r.Requests != 20 || r.Open != 20 || r.Bad() > 0 {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want 20 good responses and 20 open connections", r)
 		}
 	})
 }
@@ -120,33 +121,33 @@ func TestBadResponsesAreCounted(t *testing.T) {
 	for _, row := range []struct {
 		name   string
 		answer string
-		count  func(Result) int // what must be as much as the requests, or more than none if there are none
+		count  func(Result) int // must be positive and at least the number of requests
 		others func(Result) int
 	}{
 		{
-			"another status", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 2\r\n\r\nno", func(r Result) int { return r.BadStatus },
+			"wrong status", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 2\r\n\r\nno", func(r Result) int { return r.BadStatus },
 			func(r Result) int { return r.Errors + r.BadLength },
 		},
-		{"too short", good(1), func(r Result) int { return r.BadLength }, func(r Result) int { return r.Errors + r.BadStatus }},
-		{"longer than it says", good(2) + "x", func(r Result) int { return r.BadLength }, func(r Result) int { return r.BadStatus }},
+		{"too short", okResponse(1), func(r Result) int { return r.BadLength }, func(r Result) int { return r.Errors + r.BadStatus }},
+		{"longer than Content-Length", okResponse(2) + "x", func(r Result) int { return r.BadLength }, func(r Result) int { return r.BadStatus }},
 		{
 			"chunked", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
 			func(r Result) int { return r.BadLength }, none,
 		},
-		{"cut off", "", func(r Result) int { return r.Errors }, func(r Result) int { return r.BadLength + r.BadStatus }},
-		{"a head without end", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderSize), func(r Result) int { return r.BadLength }, none},
+		{"connection closed", "", func(r Result) int { return r.Errors }, func(r Result) int { return r.BadLength + r.BadStatus }},
+		{"unterminated header", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxHeaderSize), func(r Result) int { return r.BadLength }, none},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			addr := serve(t, func(*http.Request, int) string { return row.answer })
 			r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 2})
 			if n := row.count(r); n == 0 || n < r.Requests {
-				t.Errorf("%d counted: %+v", n, r)
+				t.Errorf("got count %d, want every request counted: %+v", n, r)
 			}
 			if n := row.others(r); n > 0 {
-				t.Errorf("%d counted as something else: %+v", n, r)
+				t.Errorf("%d responses were counted in the wrong category: %+v", n, r)
 			}
 			if r.FailureSummary() == "" {
-				t.Error("no complaint")
+				t.Error("FailureSummary is empty")
 			}
 		})
 	}
@@ -157,10 +158,10 @@ func TestOneBadResponseAmongMany(t *testing.T) {
 		if nth == 10 {
 			return "HTTP/1.1 500 No\r\nContent-Length: 2\r\n\r\nno"
 		}
-		return good(2)
+		return okResponse(2)
 	})
 	if r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 2}); r.Requests < 10 || r.Bad() != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("got %+v, want at least 10 requests and exactly 1 bad response", r)
 	}
 }
 
@@ -172,27 +173,27 @@ func TestConnectionRefused(t *testing.T) {
 	addr := netip.MustParseAddrPort(ln.Addr().String())
 	ln.Close()
 	if r := run(t, Spec{Addr: addr, Path: "/", Conns: 2}); r.Errors == 0 || r.Requests > 0 {
-		t.Errorf("%+v", r)
+		t.Errorf("got %+v, want only errors", r)
 	}
 }
 
-// A server that stands still for a while makes those wait, too, that would have come meanwhile: a latency counts from
-// when a request was due.
+// Latency is measured from when a request was scheduled, so a server stall also counts for the
+// requests that were due during it.
 func TestOpenLoopLatencyCountsFromScheduledTime(t *testing.T) {
 	const pause = 100 * time.Millisecond
 	addr := serve(t, func(_ *http.Request, nth int) string {
 		if nth == 1 {
 			time.Sleep(pause)
 		}
-		return good(2)
+		return okResponse(2)
 	})
 	r := run(t, Spec{Addr: addr, Path: "/", Length: 2, Conns: 1, Rate: 1000, Duration: 2 * pause})
 	if r.Bad() > 0 || r.Unsent > 0 {
-		t.Fatalf("%+v", r)
+		t.Fatalf("got %+v, want all requests sent and no bad responses", r)
 	}
-	// About half of them were due in the pause, and those waited for half of it in the mean.
+	// About half of the requests were due during the pause. On average they waited for half of it.
 	if r.P50 < 1000 || r.Max < float64(pause.Microseconds()) {
-		t.Errorf("p50 %v us, most %v us: only the first seems to have waited", r.P50, r.Max)
+		t.Errorf("got p50 %v us, max %v us; want the pause to affect more than the first request", r.P50, r.Max)
 	}
 }
 
@@ -200,19 +201,19 @@ func TestScheduleIsPoisson(t *testing.T) {
 	s := newSchedule(2000, int64(10*time.Second))
 	due := s.appendDue(int64(time.Minute), nil)
 	if n := float64(len(due)); math.Abs(n-20_000) > 5*math.Sqrt(20_000) {
-		t.Errorf("%v requests in 10 s at 2000 a second", n)
+		t.Errorf("got %v requests in 10 s, want about 20000", n)
 	}
 	over := 0
 	for i := 1; i < len(due); i++ {
 		if due[i] < due[i-1] {
-			t.Fatal("time runs backwards")
+			t.Fatal("scheduled times are not in order")
 		}
 		if due[i]-due[i-1] > int64(500*time.Microsecond) {
 			over++
 		}
 	}
 	if share := float64(over) / float64(len(due)); math.Abs(share-1/math.E) > .02 {
-		t.Errorf("a share of %.3f of the gaps is over the mean, want 1/e", share)
+		t.Errorf("%.3f of the gaps exceed the mean, want 1/e", share)
 	}
 	if _, some := s.next(); some {
 		t.Error("there is a request after the end")
@@ -242,16 +243,16 @@ func TestSpecIsChecked(t *testing.T) {
 		t.Error(err)
 	}
 	for name, change := range map[string]func(*Spec){
-		"IPv6":               func(s *Spec) { s.Addr = netip.MustParseAddrPort("[::1]:80") },
-		"no connection":      func(s *Spec) { s.Conns = 0 },
-		"no time":            func(s *Spec) { s.Duration = 0 },
-		"too many requests":  func(s *Spec) { s.Rate = 1e7 },
-		"a rate and silence": func(s *Spec) { s.Rate, s.Idle = 1, true },
+		"IPv6":                       func(s *Spec) { s.Addr = netip.MustParseAddrPort("[::1]:80") },
+		"no connection":              func(s *Spec) { s.Conns = 0 },
+		"zero duration":              func(s *Spec) { s.Duration = 0 },
+		"too many requests":          func(s *Spec) { s.Rate = 1e7 },
+		"rate with idle connections": func(s *Spec) { s.Rate, s.Idle = 1, true },
 	} {
 		s := fine
 		change(&s)
 		if s.validate() == nil {
-			t.Errorf("%s: no complaint", name)
+			t.Errorf("%s: got no error", name)
 		}
 	}
 }

@@ -15,24 +15,24 @@ func TestParseHeader(t *testing.T) {
 		want       responseHeader
 		err        error
 	}{
-		{"a plain answer", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", responseHeader{size: 38, ok: true, contentLength: 5}, nil},
-		{"no reason", "HTTP/1.1 200\r\nContent-Length: 5\r\n\r\n", responseHeader{size: 35, ok: true, contentLength: 5}, nil},
-		{"names in any case", "HTTP/1.1 200 OK\r\ncontent-LENGTH:5 \r\n\r\n", responseHeader{size: 38, ok: true, contentLength: 5}, nil},
+		{"plain response", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", responseHeader{size: 38, ok: true, contentLength: 5}, nil},
+		{"no reason phrase", "HTTP/1.1 200\r\nContent-Length: 5\r\n\r\n", responseHeader{size: 35, ok: true, contentLength: 5}, nil},
+		{"header names are case-insensitive", "HTTP/1.1 200 OK\r\ncontent-LENGTH:5 \r\n\r\n", responseHeader{size: 38, ok: true, contentLength: 5}, nil},
 		{
-			"the connection ends", "HTTP/1.1 200 OK\r\nConnection: Close\r\nContent-Length: 5\r\n\r\n",
+			"Connection close", "HTTP/1.1 200 OK\r\nConnection: Close\r\nContent-Length: 5\r\n\r\n",
 			responseHeader{size: 57, ok: true, closeAfterResponse: true, contentLength: 5},
 			nil,
 		},
-		{"an error", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 47}, nil},
-		{"2000 is no status", "HTTP/1.1 2000\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 36}, nil},
-		{"not the version that was asked for", "HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 38}, nil},
-		{"not all of it", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n", responseHeader{}, errPartial},
-		{"nothing yet", "", responseHeader{}, errPartial},
+		{"error status", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 47}, nil},
+		{"four-digit status", "HTTP/1.1 2000\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 36}, nil},
+		{"wrong HTTP version", "HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n", responseHeader{size: 38}, nil},
+		{"incomplete header", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n", responseHeader{}, errPartial},
+		{"empty input", "", responseHeader{}, errPartial},
 		{"no length", "HTTP/1.1 200 OK\r\nX: Content-Length: 5\r\n\r\n", responseHeader{size: 41, ok: true, contentLength: -1}, errNoLength},
 		{"no length and an error", "HTTP/1.1 404 No\r\n\r\n", responseHeader{size: 19, contentLength: -1}, errNoLength},
-		{"a length that is none", "HTTP/1.1 200 OK\r\nContent-Length: +5\r\n\r\n", responseHeader{size: 39, ok: true, contentLength: -1}, errNoLength},
+		{"invalid length", "HTTP/1.1 200 OK\r\nContent-Length: +5\r\n\r\n", responseHeader{size: 39, ok: true, contentLength: -1}, errNoLength},
 		{
-			"two lengths that differ", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\n",
+			"conflicting lengths", "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\n",
 			responseHeader{size: 57, ok: true, contentLength: 5},
 			errNoLength,
 		},
@@ -51,7 +51,7 @@ func TestParseHeader(t *testing.T) {
 	}
 }
 
-// What is taken as a good answer must be one to the standard library too, with the same length.
+// If parseHeader accepts a response, net/http must read the same status and length.
 func FuzzParseHeader(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello"))
 	f.Add([]byte("HTTP/1.1 200 OK\r\ncontent-length:\t07\r\nconnection: close\r\n\r\n"))
@@ -59,17 +59,17 @@ func FuzzParseHeader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := parseHeader(b)
 		if h.size > len(b) {
-			t.Fatalf("a head of %d bytes in %d", h.size, len(b))
+			t.Fatalf("header size %d exceeds the input size %d", h.size, len(b))
 		}
 		if err != nil || !h.ok {
 			return
 		}
 		if h.contentLength < 0 {
-			t.Fatal("a good answer without a length")
+			t.Fatal("accepted a response without a length")
 		}
 		res, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(b)), nil)
 		if err != nil {
-			return // it is stricter; what is checked here is length and status
+			return // net/http is stricter; only the status and length are compared
 		}
 		res.Body.Close()
 		if res.StatusCode != 200 || res.ContentLength != h.contentLength {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// net/http's server reads the requests as they are meant, in both versions, and what is wrong with answers is counted.
+// A net/http server must understand the generated HTTP/1.1 and HTTP/2 requests, and bad responses
+// must be counted.
 func TestOverTLS(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/"+r.Proto || r.Host != host || len(r.Header) != 12 || r.Header.Get("Sec-Fetch-Dest") != "image" {
@@ -23,7 +24,7 @@ func TestOverTLS(t *testing.T) {
 	defer s.Close()
 	for _, tc := range []struct {
 		spec           Spec
-		status, length int // wrong, of each answer
+		status, length int // 1 if every response has a wrong status or length
 	}{
 		{Spec{Path: "/HTTP/1.1", Length: 40_000}, 0, 0},
 		{Spec{Path: "/HTTP/2.0", Length: 40_000, Streams: 3}, 0, 0},
@@ -40,7 +41,7 @@ func TestOverTLS(t *testing.T) {
 			r, _ = Run(spec)
 		}
 		if !enough() || spec.Idle && r.Requests != 2 || r.Errors > 0 || r.BadStatus != tc.status*r.Requests || r.BadLength != tc.length*r.Requests {
-			t.Errorf("%+v: %+v", spec, r)
+			t.Errorf("spec %+v: unexpected result %+v", spec, r)
 		}
 	}
 }

@@ -13,11 +13,11 @@ import (
 
 func TestReadHeader(t *testing.T) {
 	for _, row := range []struct{ name, in, want, err string }{
-		{"a head", "GET / HTTP/1.1\r\nHost: x\r\n\r\nrest", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", ""},
-		{"line feeds alone", "GET / HTTP/1.1\nHost: x\n\n", "GET / HTTP/1.1\nHost: x\n\n", ""},
+		{"complete header", "GET / HTTP/1.1\r\nHost: x\r\n\r\nrest", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", ""},
+		{"bare line feeds", "GET / HTTP/1.1\nHost: x\n\n", "GET / HTTP/1.1\nHost: x\n\n", ""},
 		{"nothing", "", "", "EOF"},
-		{"a half", "GET / HTTP/1.1\r\nHost:", "GET / HTTP/1.1\r\nHost:", "EOF"},
-		{"too long a line", strings.Repeat("x", 5000) + "\r\n\r\n", "", "buffer full"},
+		{"truncated", "GET / HTTP/1.1\r\nHost:", "GET / HTTP/1.1\r\nHost:", "EOF"},
+		{"line too long", strings.Repeat("x", 5000) + "\r\n\r\n", "", "buffer full"},
 		{"too many lines", strings.Repeat("a: b\r\n", 5000) + "\r\n", "", "more than 16 KiB"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -32,7 +32,8 @@ func TestReadHeader(t *testing.T) {
 	}
 }
 
-// server answers each connection's requests with the next of these texts, and closes it after the last.
+// server starts a server that sends the given responses in order on each connection and then closes
+// it. It returns a pool for the server.
 func server(t *testing.T, answers ...string) *Pool {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -70,15 +71,15 @@ func TestPool(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		answers []string
-		want    string // errors, or statuses and bodies, of three requests
+		want    string // results of three requests
 	}{
-		{"a connection is kept", []string{good, "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", good}, "200 abc, 404 , 200 abc"},
-		{"one that was closed while it was idle is replaced", []string{good}, "200 abc, 200 abc, 200 abc"},
-		{"one that will be closed is not kept", []string{"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n", ""}, "200 , 200 , 200 "},
+		{"connection is reused", []string{good, "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", good}, "200 abc, 404 , 200 abc"},
+		{"connection closed while idle is replaced", []string{good}, "200 abc, 200 abc, 200 abc"},
+		{"connection is not reused after Connection close", []string{"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n", ""}, "200 , 200 , 200 "},
 		{"no length", []string{"HTTP/1.1 200 OK\r\n\r\n"}, "error, error, error"},
-		{"a body too long to be one of ours", []string{"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n"}, "error, error, error"},
-		{"half a body", []string{"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"}, "error, error, error"},
-		{"no answer", []string{""}, "error, error, error"},
+		{"body too long", []string{"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n"}, "error, error, error"},
+		{"truncated body", []string{"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"}, "error, error, error"},
+		{"no response", []string{""}, "error, error, error"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			p := server(t, row.answers...)
@@ -106,6 +107,6 @@ func TestTimeout(t *testing.T) {
 	defer ln.Close()
 	p := &Pool{Addr: ln.Addr().String()}
 	if a, err := p.Do(request, 20*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("%q, %v; want that the time is over", a.Header, err)
+		t.Errorf("got %q, %v; want a deadline error", a.Header, err)
 	}
 }

@@ -9,18 +9,18 @@ import (
 func TestChoose(t *testing.T) {
 	for _, row := range []struct {
 		name     string
-		n        []int // under way
+		n        []int // requests in flight
 		slowness []float64
 		fails    []bool
-		want     []int // any of
+		want     []int // acceptable choices
 	}{
-		{"any of those that are free", []int{0, 0}, []float64{1, 1}, nil, []int{0, 1}},
-		{"the one with less", []int{2, 1}, []float64{1, 1}, nil, []int{1}},
-		{"the faster one", []int{0, 0}, []float64{3, 1}, nil, []int{1}},
-		{"the faster one with a place, though it has more", []int{0, 3}, []float64{3, 1}, nil, []int{1}},
-		{"the slow one, where the other is full", []int{0, 5}, []float64{3, 1}, nil, []int{0}},
-		{"not the one that fails", []int{9, 0}, []float64{1, 1}, []bool{false, true}, []int{0}},
-		{"somebody, if all fail", []int{0, 0}, []float64{1, 1}, []bool{true, true}, []int{0}},
+		{"any idle member", []int{0, 0}, []float64{1, 1}, nil, []int{0, 1}},
+		{"less loaded member", []int{2, 1}, []float64{1, 1}, nil, []int{1}},
+		{"faster member", []int{0, 0}, []float64{3, 1}, nil, []int{1}},
+		{"faster member with a free slot despite more load", []int{0, 3}, []float64{3, 1}, nil, []int{1}},
+		{"slow member if the fast one is full", []int{0, 5}, []float64{3, 1}, nil, []int{0}},
+		{"avoids a failing member", []int{9, 0}, []float64{1, 1}, []bool{false, true}, []int{0}},
+		{"first member if all fail", []int{0, 0}, []float64{1, 1}, []bool{true, true}, []int{0}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			chosen := map[int]bool{}
@@ -35,7 +35,7 @@ func TestChoose(t *testing.T) {
 					if m == best {
 						chosen[i] = true
 						if m.inFlight != row.n[i]+1 {
-							t.Fatalf("it has %d under way, want %d", m.inFlight, row.n[i]+1)
+							t.Fatalf("got %d in flight, want %d", m.inFlight, row.n[i]+1)
 						}
 					}
 				}

@@ -14,12 +14,12 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// member is an origin, and the front before it, that does what it is told.
+// member is a fake that acts as an origin or a front and records its control requests.
 type member struct {
 	*httptest.Server
-	mu    sync.Mutex
-	told  []string
-	works int
+	mu       sync.Mutex
+	controls []string
+	works    int
 }
 
 func newMember(t *testing.T) *member {
@@ -35,7 +35,7 @@ func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Member", "1")
 	switch r.URL.Path {
 	case "/control":
-		m.told = append(m.told, r.URL.RawQuery)
+		m.controls = append(m.controls, r.URL.RawQuery)
 	case "/backhand/metrics":
 		fmt.Fprintf(w, "# HELP backhand_refusals_total x\nbackhand_refusals_total{route=\"/\"} %d\n", m.works)
 		fmt.Fprintf(w, "backhand_member_candidate{member=\"a\"} 1\nbackhand_member_candidate{member=\"b\"} 1\n")
@@ -83,22 +83,22 @@ func TestRun(t *testing.T) {
 			failed++
 		}
 		if q.Member != 1 || q.Latency <= 0 {
-			t.Errorf("member %d after %v", q.Member, q.Latency)
+			t.Errorf("got member %d, latency %v; want member 1 and a positive latency", q.Member, q.Latency)
 		}
 	}
 	if len(r.Records) != want || front.works != len(drawn.Requests) {
-		t.Errorf("%d records of %d requests that were measured, %d of %d sent", len(r.Records), want, front.works, len(drawn.Requests))
+		t.Errorf("got %d records, want %d; %d requests were sent, want %d", len(r.Records), want, front.works, len(drawn.Requests))
 	}
 	if failed < want/10-1 || failed > want/10+1 || !strings.Contains(r.FirstError, "503") {
-		t.Errorf("%d of %d failed, since %q; want a tenth, and 503", failed, want, r.FirstError)
+		t.Errorf("%d of %d requests failed, first error %q; want a tenth and 503", failed, want, r.FirstError)
 	}
-	// Each request counts as refused in the metrics of this front.
+	// The fake front's metrics count every request as refused.
 	if r.Refusals < float64(want)/2 || r.Refusals > float64(len(drawn.Requests)) || r.CPU <= 0 || r.CPU > 1 || r.CPUPeak < r.CPU {
-		t.Errorf("refusals %v of %d, CPU %v, at most %v", r.Refusals, want, r.CPU, r.CPUPeak)
+		t.Errorf("implausible results: %v refusals of %d requests, CPU %v, peak CPU %v", r.Refusals, want, r.CPU, r.CPUPeak)
 	}
-	told := append(append([]string(nil), a.told...), b.told...)
-	if len(told) != 3 || len(ideal.told) != 3 {
-		t.Errorf("members were told %q, and the ideal front %q; want their speeds, and who fails", told, ideal.told)
+	controls := append(append([]string(nil), a.controls...), b.controls...)
+	if len(controls) != 3 || len(ideal.controls) != 3 {
+		t.Errorf("members got controls %q and the ideal front %q; want 3 each (two speeds and a failure)", controls, ideal.controls)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestFrontNotReady(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 700*time.Millisecond)
 	defer cancel()
 	if _, err := Run(ctx, s); err == nil || !strings.Contains(err.Error(), "2 members of 3") {
-		t.Errorf("%v, want that it saw 2 of 3", err)
+		t.Errorf("got %v, want an error about 2 members of 3", err)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestMemberControlFailure(t *testing.T) {
 	s := spec(front, a, b, ideal)
 	ideal.Close()
 	if _, err := Run(t.Context(), s); err == nil {
-		t.Error("the ideal front does not know how fast members are, and nobody says so")
+		t.Error("got no error although the ideal front's control address is unreachable")
 	}
 }
 
@@ -130,7 +130,7 @@ func TestInterrupt(t *testing.T) {
 	defer cancel()
 	began := time.Now()
 	if _, err := Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 10*time.Second {
-		t.Errorf("%v after %v", err, time.Since(began))
+		t.Errorf("got %v after %v, want a deadline error within 10s", err, time.Since(began))
 	}
 }
 
@@ -143,7 +143,7 @@ func TestPreciseTimer(t *testing.T) {
 	for _, d := range []time.Duration{-time.Second, 0, time.Microsecond, 300 * time.Microsecond, 5 * time.Millisecond} {
 		began := time.Now()
 		if err := c.sleep(d); err != nil || time.Since(began) < d {
-			t.Errorf("%v: %v, after %v", d, err, time.Since(began))
+			t.Errorf("sleep(%v) returned %v after %v", d, err, time.Since(began))
 		}
 	}
 }
@@ -151,18 +151,18 @@ func TestPreciseTimer(t *testing.T) {
 func TestParseCPU(t *testing.T) {
 	before, err := parseCPU("cpu  100 0 100 700 50 0 20 30 9 9\ncpu0 1 2 3\n")
 	if err != nil || before != (cpuTicks{250, 1000}) {
-		t.Errorf("%+v, %v", before, err)
+		t.Errorf("got %+v, %v; want 250 busy of 1000 ticks", before, err)
 	}
 	after, err := parseCPU("cpu  150 0 150 800 50 0 20 30 9 9\n")
 	if got := after.busyShareSince(before); err != nil || got != .5 {
-		t.Errorf("%v busy, %v", got, err)
+		t.Errorf("got busy share %v, %v; want 0.5", got, err)
 	}
 	if got := before.busyShareSince(before); got != 1 {
-		t.Errorf("%v busy where nobody had the time to look", got)
+		t.Errorf("got busy share %v with no elapsed ticks, want 1", got)
 	}
 	for _, text := range []string{"", "cpu 1 2 3", "intr 1 2 3 4 5 6 7 8", "cpu a b c d e f g h"} {
 		if _, err := parseCPU(text); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("parseCPU(%q) succeeded, want an error", text)
 		}
 	}
 }

@@ -25,24 +25,24 @@ func TestResponses(t *testing.T) {
 	defer p.Close()
 	for _, row := range []struct {
 		name   string
-		first  string // line of the request, and fields
+		first  string // request line and headers
 		status int
 		least  time.Duration
 	}{
 		{"ready", "GET /ready HTTP/1.1", 200, 0},
-		{"a work", "GET /work HTTP/1.1\r\nX-Work: 20000", 200, 20 * time.Millisecond},
-		{"a work through a proxy that writes small", "GET /work HTTP/1.1\r\nx-work: 20000", 200, 20 * time.Millisecond},
-		{"no work", "GET /work HTTP/1.1", 400, 0},
-		{"a negative work", "GET /work HTTP/1.1\r\nX-Work: -1", 400, 0},
+		{"work", "GET /work HTTP/1.1\r\nX-Work: 20000", 200, 20 * time.Millisecond},
+		{"lower-case X-Work header", "GET /work HTTP/1.1\r\nx-work: 20000", 200, 20 * time.Millisecond},
+		{"missing X-Work header", "GET /work HTTP/1.1", 400, 0},
+		{"negative work", "GET /work HTTP/1.1\r\nX-Work: -1", 400, 0},
 		{"elsewhere", "GET /favicon.ico HTTP/1.1", 404, 0},
-		{"slower than can be", "PUT /control?slowness=0 HTTP/1.1", 400, 0},
+		{"zero slowness", "PUT /control?slowness=0 HTTP/1.1", 400, 0},
 		{"slower", "PUT /control?slowness=3 HTTP/1.1", 200, 0},
-		{"a work that takes longer", "GET /work HTTP/1.1\r\nX-Work: 20000", 200, 60 * time.Millisecond},
-		{"out of order", "PUT /control?slowness=1&fails=true HTTP/1.1", 200, 0},
-		{"a work that fails", "GET /work HTTP/1.1\r\nX-Work: 20000", 500, time.Millisecond},
-		{"ready all the same", "GET /ready HTTP/1.1", 200, 0},
-		{"in order again", "PUT /control?slowness=1&fails=false HTTP/1.1", 200, 0},
-		{"a work that does not", "GET /work HTTP/1.1\r\nX-Work: 1000", 200, time.Millisecond},
+		{"slowed work", "GET /work HTTP/1.1\r\nX-Work: 20000", 200, 60 * time.Millisecond},
+		{"start failing", "PUT /control?slowness=1&fails=true HTTP/1.1", 200, 0},
+		{"failing work", "GET /work HTTP/1.1\r\nX-Work: 20000", 500, time.Millisecond},
+		{"ready while failing", "GET /ready HTTP/1.1", 200, 0},
+		{"stop failing", "PUT /control?slowness=1&fails=false HTTP/1.1", 200, 0},
+		{"work after recovery", "GET /work HTTP/1.1\r\nX-Work: 1000", 200, time.Millisecond},
 	} {
 		began := time.Now()
 		a, err := p.Do([]byte(row.first+"\r\nHost: x\r\n\r\n"), 10*time.Second)
@@ -53,20 +53,20 @@ func TestResponses(t *testing.T) {
 	}
 	cancel()
 	if err := <-ended; err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("serve returned %v, want nil", err)
 	}
 }
 
-// All of them begin, and one that cannot ends them all.
+// Run starts all members, and fails if any of them cannot start.
 func TestRun(t *testing.T) {
 	free := Member{Listen: "127.0.0.1:0"}
 	for _, row := range []struct {
 		name, want string
 		member     Member
 	}{
-		{"an address that is not here", "192.0.2.1:80", Member{Listen: "192.0.2.1:80"}},
-		{"a namespace that there is not", "/run/netns/nowhere: no such file", Member{Namespace: "nowhere", Listen: "127.0.0.1:0"}},
-		{"a load average without a file", "nowhere: no such file", Member{LoadAvgPath: t.TempDir() + "/nowhere", Listen: "127.0.0.1:0"}},
+		{"non-local address", "192.0.2.1:80", Member{Listen: "192.0.2.1:80"}},
+		{"missing namespace", "/run/netns/nowhere: no such file", Member{Namespace: "nowhere", Listen: "127.0.0.1:0"}},
+		{"missing load average file", "nowhere: no such file", Member{LoadAvgPath: t.TempDir() + "/nowhere", Listen: "127.0.0.1:0"}},
 	} {
 		if err := Run(t.Context(), Spec{Members: []Member{free, row.member}, Slots: 1}); err == nil || !strings.Contains(err.Error(), row.want) {
 			t.Errorf("%s: %v, want %q", row.name, err, row.want)
@@ -79,7 +79,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// The average is the kernel's.
+// The load average follows the kernel's formula.
 func TestLoadAverage(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "loadavg")
 	if err := os.WriteFile(path, FormatLoadAverage(0), 0o600); err != nil {
@@ -100,9 +100,9 @@ func TestLoadAverage(t *testing.T) {
 		}
 		time.Sleep(61 * time.Second)
 		text, err := os.ReadFile(path)
-		// It looked at 12 four times, at 8 four times, and at 4 four times, and forgets a twelfth each time.
+		// Four samples each of 12, 8 and 4, with a decay of about 1/12 per sample.
 		if want := "0000004.51"; err != nil || !strings.HasPrefix(string(text), want) || len(text) != len(FormatLoadAverage(0)) {
-			t.Errorf("%q, %v; want %s and so on", text, err, want)
+			t.Errorf("got %q, %v; want prefix %s", text, err, want)
 		}
 		time.Sleep(time.Minute)
 	})

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// arrival is a work that comes at a time, and when it has to end.
+// An arrival is a job with its start time, its duration and its expected end time.
 type arrival struct{ at, work, end time.Duration }
 
 const s = time.Second
@@ -18,17 +18,17 @@ func TestWorkQueue(t *testing.T) {
 		name  string
 		slots int
 		works []arrival
-		by    map[time.Duration]float64 // slowness from a time on
+		by    map[time.Duration]float64 // slowness by the time at which it takes effect
 	}{
-		{"a work takes its time", 1, []arrival{{0, 3 * s, 3 * s}}, nil},
-		{"as many run at once as there are slots", 2, []arrival{{0, 3 * s, 3 * s}, {s, 3 * s, 4 * s}}, nil},
-		{"the next one waits for the first that ends", 2, []arrival{{0, 3 * s, 3 * s}, {0, 5 * s, 5 * s}, {s, s, 4 * s}}, nil},
+		{"single job", 1, []arrival{{0, 3 * s, 3 * s}}, nil},
+		{"one job runs per slot", 2, []arrival{{0, 3 * s, 3 * s}, {s, 3 * s, 4 * s}}, nil},
+		{"a queued job starts when the first slot is free", 2, []arrival{{0, 3 * s, 3 * s}, {0, 5 * s, 5 * s}, {s, s, 4 * s}}, nil},
 		{"first come, first served", 1, []arrival{{0, 3 * s, 3 * s}, {s, 5 * s, 8 * s}, {2 * s, s, 9 * s}}, nil},
-		{"a slow one takes longer", 1, []arrival{{0, 3 * s, 9 * s}}, map[time.Duration]float64{0: 3}},
-		{"what is left takes longer", 1, []arrival{{0, 3 * s, 7 * s}}, map[time.Duration]float64{s: 3}},
-		{"and is as quick as before afterwards", 1, []arrival{{0, 3 * s, 5 * s}}, map[time.Duration]float64{s: 3, 4 * s: 1}},
-		{"what waits is slow, too", 1, []arrival{{0, 2 * s, 3 * s}, {0, s, 5 * s}}, map[time.Duration]float64{s: 2}},
-		{"an empty station begins anew", 1, []arrival{{0, s, s}, {10 * s, s, 11 * s}}, nil},
+		{"a slow member takes longer", 1, []arrival{{0, 3 * s, 9 * s}}, map[time.Duration]float64{0: 3}},
+		{"a slowdown affects the remaining work", 1, []arrival{{0, 3 * s, 7 * s}}, map[time.Duration]float64{s: 3}},
+		{"speed recovers after a slowdown", 1, []arrival{{0, 3 * s, 5 * s}}, map[time.Duration]float64{s: 3, 4 * s: 1}},
+		{"a slowdown affects queued jobs", 1, []arrival{{0, 2 * s, 3 * s}, {0, s, 5 * s}}, map[time.Duration]float64{s: 2}},
+		{"a job starts at once after an idle period", 1, []arrival{{0, s, s}, {10 * s, s, 11 * s}}, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestWorkQueue(t *testing.T) {
 				}
 				for i, a := range row.works {
 					wait.Go(func() {
-						time.Sleep(a.at + time.Duration(i)*time.Microsecond) // in the order of the table
+						time.Sleep(a.at + time.Duration(i)*time.Microsecond) // keep the order of the table
 						st.Do(a.work)
 						got[i] = time.Since(began).Round(time.Millisecond)
 					})
@@ -51,18 +51,18 @@ func TestWorkQueue(t *testing.T) {
 				wait.Wait()
 				for i, a := range row.works {
 					if got[i] != a.end {
-						t.Errorf("work %d ended after %v, want %v", i, got[i], a.end)
+						t.Errorf("job %d ended after %v, want %v", i, got[i], a.end)
 					}
 				}
 				if n := st.Load(); n != 0 {
-					t.Errorf("%d are left", n)
+					t.Errorf("Load() = %d, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// A timer that fires late does not take capacity away: the next work began when it could.
+// When a timer fires late, the next job counts as started when its slot became free.
 func TestLateTimersDoNotReduceCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st, now := NewWorkQueue(1), time.Now()

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-func usual() Spec {
+func defaultSpec() Spec {
 	return Spec{
 		Seed: 7, Fronts: 4, Members: 24, Slots: 4, Slow: 5, SlowBy: 3, Antagonist: true,
 		MeanWork: 50 * time.Millisecond, Variation: 2.3, Load: .85, Duration: 300 * time.Second,
 	}
 }
 
-func draw(t *testing.T, s Spec) Trace {
+func generateTrace(t *testing.T, s Spec) Trace {
 	t.Helper()
 	tr, err := s.Generate()
 	if err != nil {
@@ -36,25 +36,26 @@ func TestParetoMeanAndVariation(t *testing.T) {
 		p := newPareto(exponent, .05, variation)
 		near(t, "the mean", p.moment(1), .05, 1e-6)
 		near(t, "the variation", math.Sqrt(p.moment(2)/(.05*.05)-1), variation, 1e-6)
-		near(t, "the least", p.quantile(0), p.low, 1e-9)
-		near(t, "the most", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
+		near(t, "the minimum", p.quantile(0), p.low, 1e-9)
+		near(t, "the maximum", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
 	}
-	// Sums over equal steps of the share are the mean, too: at() and moment() are of the same distribution.
+	// The average of evenly spaced quantiles equals the mean, so quantile and moment describe the
+	// same distribution.
 	p, sum := newPareto(exponent, .05, 2.3), 0.
 	const steps = 1_000_000
 	for i := range steps {
 		sum += p.quantile((float64(i) + .5) / steps)
 	}
 	near(t, "the mean of the values", sum/steps, .05, 1e-3)
-	near(t, "the least work", p.low, .01766, 1e-3)
+	near(t, "the minimum work", p.low, .01766, 1e-3)
 }
 
-// The rate that balancing.md gives for its 24 members.
-func TestRate(t *testing.T) { near(t, "the rate", usual().Rate(), 1335, .001) }
+// The expected value is the request rate for the default spec's 24 members.
+func TestRate(t *testing.T) { near(t, "the rate", defaultSpec().Rate(), 1335, .001) }
 
 func TestTraceMatchesSpec(t *testing.T) {
-	s := usual()
-	tr := draw(t, s)
+	s := defaultSpec()
+	tr := generateTrace(t, s)
 	near(t, "the number of requests", float64(len(tr.Requests)), s.Rate()*s.Duration.Seconds(), .01)
 	var works, squares float64
 	fronts := make([]int, s.Fronts)
@@ -67,8 +68,8 @@ func TestTraceMatchesSpec(t *testing.T) {
 		fronts[q.Front]++
 	}
 	n := float64(len(tr.Requests))
-	near(t, "the mean of the works", works/n, .05, .03)
-	near(t, "their variation", math.Sqrt(squares/n/(works/n)/(works/n)-1), 2.3, .1)
+	near(t, "the mean work", works/n, .05, .03)
+	near(t, "the variation of the work", math.Sqrt(squares/n/(works/n)/(works/n)-1), 2.3, .1)
 	for i, f := range fronts {
 		near(t, "the share of front "+string(rune('0'+i)), float64(f)/n, .25, .02)
 	}
@@ -76,23 +77,23 @@ func TestTraceMatchesSpec(t *testing.T) {
 
 func TestRandomStreamsAreIndependent(t *testing.T) {
 	same := func(a, b Request) bool { return a.At == b.At && a.Work == b.Work }
-	s := usual()
+	s := defaultSpec()
 	s.Duration = 20 * time.Second
-	first := draw(t, s)
-	if again := draw(t, s); !slices.Equal(first.Requests, again.Requests) || !slices.Equal(first.Events, again.Events) {
-		t.Error("the same spec gave another trace")
+	first := generateTrace(t, s)
+	if again := generateTrace(t, s); !slices.Equal(first.Requests, again.Requests) || !slices.Equal(first.Events, again.Events) {
+		t.Error("the same spec produced a different trace")
 	}
 	s.Fronts = 24
-	if other := draw(t, s); !slices.EqualFunc(first.Requests, other.Requests, same) || !slices.Equal(first.Events, other.Events) {
-		t.Error("with other fronts the works or the members are others")
+	if other := generateTrace(t, s); !slices.EqualFunc(first.Requests, other.Requests, same) || !slices.Equal(first.Events, other.Events) {
+		t.Error("changing the number of fronts changed the requests or events")
 	}
 	s.Seed++
-	if other := draw(t, s); slices.EqualFunc(first.Requests, other.Requests, same) {
-		t.Error("with another seed the works are the same")
+	if other := generateTrace(t, s); slices.EqualFunc(first.Requests, other.Requests, same) {
+		t.Error("a different seed produced the same requests")
 	}
 }
 
-// states returns the slowness of all members at a time.
+// states returns each member's slowness and the number of failing members at the given time.
 func states(events []Event, members int, at time.Duration) (by []float64, failing int) {
 	by = make([]float64, members)
 	fails := make([]bool, members)
@@ -110,10 +111,10 @@ func states(events []Event, members int, at time.Duration) (by []float64, failin
 }
 
 func TestSlowdownDurations(t *testing.T) {
-	s := usual()
-	tr := draw(t, s)
+	s := defaultSpec()
+	tr := generateTrace(t, s)
 	if !slices.IsSortedFunc(tr.Events, func(a, b Event) int { return int(a.At - b.At) }) {
-		t.Error("the events are not in the order of their times")
+		t.Error("the events are not sorted by time")
 	}
 	visited, steps := 0, 0
 	for at := time.Duration(0); at < s.Duration; at += time.Second {
@@ -129,11 +130,11 @@ func TestSlowdownDurations(t *testing.T) {
 			case 6:
 				slow, now = slow+1, now+1
 			default:
-				t.Fatalf("at %v a member is slower by %v", at, v)
+				t.Fatalf("at %v: unexpected slowness %v", at, v)
 			}
 		}
 		if slow != 5 || now < 2 || now > 3 {
-			t.Fatalf("at %v %d members are slow, and the antagonist is at %d; want 5, and 2 or 3", at, slow, now)
+			t.Fatalf("at %v: %d members are slow and %d have an antagonist, want 5 and 2 or 3", at, slow, now)
 		}
 		visited, steps = visited+now, steps+1
 	}
@@ -141,24 +142,24 @@ func TestSlowdownDurations(t *testing.T) {
 }
 
 func TestFaultsSpareSlowMembers(t *testing.T) {
-	s := usual()
+	s := defaultSpec()
 	s.Antagonist, s.FailAt = false, 5*time.Second
 	s.Slowdowns, s.SlowdownDuration = []time.Duration{20 * time.Second, 45 * time.Second}, 10*time.Second
-	tr := draw(t, s)
+	tr := generateTrace(t, s)
 	for _, row := range []struct {
 		at      time.Duration
-		fallen  int
+		slowed  int
 		failing int
 	}{{0, 0, 0}, {6 * time.Second, 0, 1}, {20 * time.Second, 1, 1}, {29 * time.Second, 1, 1}, {30 * time.Second, 0, 1}, {50 * time.Second, 1, 1}} {
 		by, failing := states(tr.Events, s.Members, row.at)
-		fallen := 0
+		slowed := 0
 		for _, v := range by {
 			if v == 10 {
-				fallen++
+				slowed++
 			}
 		}
-		if fallen != row.fallen || failing != row.failing {
-			t.Errorf("at %v %d have fallen and %d fail, want %d and %d", row.at, fallen, failing, row.fallen, row.failing)
+		if slowed != row.slowed || failing != row.failing {
+			t.Errorf("at %v: %d members are slowed and %d fail, want %d and %d", row.at, slowed, failing, row.slowed, row.failing)
 		}
 	}
 }
@@ -174,11 +175,11 @@ func TestValidate(t *testing.T) {
 		{"more slow members than members", func(s *Spec) { s.Slow = 25 }, "25 of 24"},
 		{"no work", func(s *Spec) { s.MeanWork = 0 }, "mean work 0s"},
 		{"no load", func(s *Spec) { s.Load = 0 }, "a load of 0"},
-		{"for too long", func(s *Spec) { s.Duration = 100 * time.Hour }, "five million"},
-		{"more falls than members", func(s *Spec) { s.Slowdowns = make([]time.Duration, 25) }, "25 slowdowns"},
+		{"too long", func(s *Spec) { s.Duration = 100 * time.Hour }, "five million"},
+		{"more slowdowns than members", func(s *Spec) { s.Slowdowns = make([]time.Duration, 25) }, "25 slowdowns"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			s := usual()
+			s := defaultSpec()
 			row.edit(&s)
 			if _, err := s.Generate(); err == nil || !strings.Contains(err.Error(), row.want) {
 				t.Errorf("%v, want %q", err, row.want)

@@ -11,19 +11,19 @@ func TestSilence(t *testing.T) {
 	type seen struct{ beats, alarms, unsure int }
 	for _, row := range []struct {
 		name  string
-		looks [][2]float64 // when, and the age that is seen, in seconds; beats come every second
+		looks [][2]float64 // poll time and observed age in seconds; beats are 1 s apart
 		want  seen
 	}{
-		{"one that beats is no alarm", [][2]float64{{10, .2}, {10.5, .7}, {11, .3}, {11.5, .8}}, seen{beats: 1}},
-		{"one look tells nothing of before", [][2]float64{{10, .2}}, seen{}},
-		{"clocks that drift make no beat", [][2]float64{{10, .2}, {10.5, .698}, {11, 1.203}}, seen{}},
-		{"five lost are no alarm", [][2]float64{{10, 5.6}, {10.5, 6.1}, {11, .4}}, seen{beats: 1}},
-		{"an age that is seen is an alarm, once", [][2]float64{{10, 6.2}, {10.5, 6.7}, {11, 7.2}, {11.5, .3}, {12, .8}}, seen{1, 1, 0}},
-		{"one that ended between two looks is an alarm", [][2]float64{{10, 6.5}, {10.5, .2}}, seen{1, 1, 0}},
-		{"each silence is one", [][2]float64{{10, 6.5}, {10.5, .2}, {16.5, 6.2}, {17, 6.7}, {17.5, .1}}, seen{2, 2, 0}},
-		{"a beat may have been overlooked", [][2]float64{{10, 3.9}, {13.5, .2}}, seen{1, 0, 1}},
-		{"it had been seen, whatever came afterwards", [][2]float64{{10, 6.7}, {13.5, .2}}, seen{1, 1, 0}},
-		{"two at once, of which the first may be none", [][2]float64{{10, 1}, {30, 7}}, seen{1, 1, 1}},
+		{"regular beats cause no alarm", [][2]float64{{10, .2}, {10.5, .7}, {11, .3}, {11.5, .8}}, seen{beats: 1}},
+		{"a single poll counts nothing", [][2]float64{{10, .2}}, seen{}},
+		{"clock drift is not a beat", [][2]float64{{10, .2}, {10.5, .698}, {11, 1.203}}, seen{}},
+		{"five lost beats cause no alarm", [][2]float64{{10, 5.6}, {10.5, 6.1}, {11, .4}}, seen{beats: 1}},
+		{"an observed excessive age is one alarm", [][2]float64{{10, 6.2}, {10.5, 6.7}, {11, 7.2}, {11.5, .3}, {12, .8}}, seen{1, 1, 0}},
+		{"a silence that ends between polls is an alarm", [][2]float64{{10, 6.5}, {10.5, .2}}, seen{1, 1, 0}},
+		{"each silence is one alarm", [][2]float64{{10, 6.5}, {10.5, .2}, {16.5, 6.2}, {17, 6.7}, {17.5, .1}}, seen{2, 2, 0}},
+		{"a long gap between polls is uncertain", [][2]float64{{10, 3.9}, {13.5, .2}}, seen{1, 0, 1}},
+		{"an observed alarm stays certain after a gap", [][2]float64{{10, 6.7}, {13.5, .2}}, seen{1, 1, 0}},
+		{"an uncertain and a certain alarm in one gap", [][2]float64{{10, 1}, {30, 7}}, seen{1, 1, 1}},
 	} {
 		var s silenceTracker
 		var got seen
@@ -39,8 +39,9 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// beatsOf returns when the beats come that are not lost, as agents send them, and how many were sent.
-func beatsOf(r *rand.Rand, loss float64, lasts time.Duration) (came []time.Duration, sent int) {
+// simulateBeats returns the arrival times of the beats that are not lost, with the jitter of a real
+// agent, and the number of beats sent.
+func simulateBeats(r *rand.Rand, loss float64, lasts time.Duration) (came []time.Duration, sent int) {
 	came = []time.Duration{0}
 	for at := time.Duration(0); at < lasts; sent++ {
 		at += time.Duration(float64(time.Second) * (1 - jitter + 2*jitter*r.Float64()))
@@ -51,12 +52,12 @@ func beatsOf(r *rand.Rand, loss float64, lasts time.Duration) (came []time.Durat
 	return came, sent
 }
 
-// Looks twice a second find every beat and every silence that is too long, though an agent takes a while to show a beat;
-// and there are as many of them as Chance says.
+// Two polls per second find every beat and every overlong silence, even though an agent shows a
+// beat with some delay. The number of alarms matches ExpectedAlarms.
 func TestPollingFindsAllAlarms(t *testing.T) {
 	const loss, lasts = .3, 100 * time.Hour
 	r := rand.New(rand.NewPCG(1, 2))
-	came, sent := beatsOf(r, loss, lasts)
+	came, sent := simulateBeats(r, loss, lasts)
 	silences := 0
 	for i := 1; i < len(came); i++ {
 		if came[i]-came[i-1] > maxAge(time.Second) {
@@ -65,7 +66,7 @@ func TestPollingFindsAllAlarms(t *testing.T) {
 	}
 	var s silenceTracker
 	beats, alarms, next := 0, 0, 1
-	shown := 50 * time.Millisecond // after the beat came
+	shown := 50 * time.Millisecond // delay until a beat is visible
 	for at := shown; at < came[len(came)-1]; at += time.Second/pollsPerBeat + time.Duration(r.IntN(50))*time.Millisecond {
 		for next < len(came) && came[next]+shown <= at {
 			next++
@@ -75,19 +76,20 @@ func TestPollingFindsAllAlarms(t *testing.T) {
 		beats += boolToInt(n.newBeat)
 		alarms += boolToInt(n.alarm)
 		if n.uncertain {
-			t.Errorf("at %v it is not sure what has happened", at)
+			t.Errorf("at %v: got an uncertain result", at)
 		}
 	}
-	// A beat that is shown late makes a silence of just less than the limit look longer than it is: to byAge, too.
+	// A beat that is shown late makes a silence just below the limit look too long. The same
+	// happens to byAge.
 	if alarms < silences || alarms > silences+silences/50 {
-		t.Errorf("%d alarms of %d silences", alarms, silences)
+		t.Errorf("got %d alarms for %d silences", alarms, silences)
 	}
 	if beats < len(came)-3 || beats >= len(came) {
-		t.Errorf("%d beats seen of %d", beats, len(came)-1)
+		t.Errorf("saw %d of %d beats", beats, len(came)-1)
 	}
 	want := ExpectedAlarms(sent, loss)
 	if off := math.Abs(float64(alarms) - want); off > 4*math.Sqrt(want) {
-		t.Errorf("%d alarms, by chance %.0f", alarms, want)
+		t.Errorf("got %d alarms, want about %.0f", alarms, want)
 	}
 }
 
@@ -99,7 +101,7 @@ func TestExpectedAlarms(t *testing.T) {
 		{12 * 600, .1, .00648}, {240 * 600, .3, 73.48}, {1000, 0, 0}, {1000, 1, 0}, {0, .3, 0},
 	} {
 		if got := ExpectedAlarms(row.beats, row.loss); math.Abs(got-row.want) > 1e-3*row.want {
-			t.Errorf("of %d beats, %v lost: %v, want %v", row.beats, row.loss, got, row.want)
+			t.Errorf("ExpectedAlarms(%d, %v) = %v, want %v", row.beats, row.loss, got, row.want)
 		}
 	}
 }

@@ -15,16 +15,16 @@ import (
 
 const beatEvery = 100 * time.Millisecond
 
-// agent tells of itself and of another one, and serves pages, each tenth of which fails.
+// agent is a fake agent that lists itself and one peer. Every tenth request to it fails.
 type agent struct {
 	*httptest.Server
 	began       time.Time
-	deaf, hears time.Duration // from and until when after the beginning it hears nothing
-	rows        int           // others that it lists
+	deaf, hears time.Duration // it receives no beats between these times
+	rows        int           // number of peers that it lists
 
 	mu    sync.Mutex
 	works int
-	asked int // for metrics
+	asked int // number of metrics requests
 }
 
 func newAgent(t *testing.T, deaf, hears time.Duration) *agent {
@@ -92,16 +92,16 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r.Pairs != 2 || r.Alarms+r.UncertainAlarms != 1 || r.Dropped != 6 || r.MaxSendDelay != 3*time.Millisecond || r.FailedPolls != 0 {
-		t.Errorf("%+v: want 2 pairs, 1 alarm, 6 that were dropped, and beats 3 ms late", r)
+		t.Errorf("got %+v, want 2 pairs, 1 alarm, 6 dropped and a send delay of 3 ms", r)
 	}
 	if r.BeatsDue < 30 || r.BeatsDue > 40 || r.BeatsReceived < r.BeatsDue-11 || r.BeatsReceived > r.BeatsDue-7 || r.UnobservedBeats > r.BeatsReceived/2 {
-		t.Errorf("%d beats heard of %d, %d overlooked: want 34 that were sent, and ten that one did not hear", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
+		t.Errorf("got %d of %d beats, %d unobserved; want about 34 due and 10 lost", r.BeatsReceived, r.BeatsDue, r.UnobservedBeats)
 	}
 	if r.Requests < 100 || r.Failed < r.Requests/10-3 || r.Failed > r.Requests/10+3 || !strings.Contains(r.FirstError, "503") {
-		t.Errorf("%d of %d requests failed, since %q: want a tenth, and 503", r.Failed, r.Requests, r.FirstError)
+		t.Errorf("%d of %d requests failed, first error %q; want a tenth and 503", r.Failed, r.Requests, r.FirstError)
 	}
 	if r.Slowest <= 0 || r.Slowest > responseTimeout {
-		t.Errorf("the slowest took %v", r.Slowest)
+		t.Errorf("got Slowest %v, want a positive time within the timeout", r.Slowest)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestIncompleteCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if _, err := Run(ctx, spec(a, b)); err == nil || !strings.Contains(err.Error(), "sees 1 serving nodes, want 2") {
-		t.Errorf("%v, want that it knows but itself", err)
+		t.Errorf("got %v, want an error that the agent sees only itself", err)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestNodeDisappearsFromView(t *testing.T) {
 		b.rows = 0
 	})
 	if _, err := Run(t.Context(), spec(a, b)); err == nil || !strings.Contains(err.Error(), "lists 0 other nodes") {
-		t.Errorf("%v, want that one is gone", err)
+		t.Errorf("got %v, want an error that a node has disappeared", err)
 	}
 }
 
@@ -134,6 +134,6 @@ func TestInterrupt(t *testing.T) {
 	defer cancel()
 	began := time.Now()
 	if _, err := Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 10*time.Second {
-		t.Errorf("%v after %v", err, time.Since(began))
+		t.Errorf("got %v after %v, want a deadline error within 10s", err, time.Since(began))
 	}
 }

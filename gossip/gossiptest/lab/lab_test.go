@@ -23,7 +23,7 @@ import (
 
 var group = netip.MustParseAddrPort("239.255.221.20:4445")
 
-// probe is a host's socket in the group.
+// probe is a host's socket in the multicast group.
 type probe struct {
 	host *Host
 	conn *ipv4.PacketConn
@@ -60,8 +60,9 @@ func (p *probe) send(t *testing.T, text string) {
 	}
 }
 
-// hear returns all that comes, as "text from address", up to and including the text last, or what came within 5 s.
-func (p *probe) hear(t *testing.T, last string) []string {
+// receiveUntil returns the received datagrams as "text from address", up to and including last. It
+// gives up after 5 s.
+func (p *probe) receiveUntil(t *testing.T, last string) []string {
 	t.Helper()
 	if err := p.conn.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		t.Fatal(err)
@@ -82,7 +83,8 @@ func (p *probe) hear(t *testing.T, last string) []string {
 	}
 }
 
-// Three hosts and a foreign one send to the group; each subtest leaves the lab as it was.
+// Three hosts and one from another network send to the group. Each subtest restores the lab's
+// state.
 func TestMulticast(t *testing.T) {
 	l := New(t, 3)
 	l.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
@@ -94,21 +96,21 @@ func TestMulticast(t *testing.T) {
 	t.Run("multicast reaches every host", func(t *testing.T) {
 		for _, from := range probes {
 			from.send(t, "hello")
-			for _, ear := range probes {
-				if ear != from {
-					want(t, ear.hear(t, "hello"), "hello from "+from.host.Addr.String())
+			for _, receiver := range probes {
+				if receiver != from {
+					checkReceived(t, receiver.receiveUntil(t, "hello"), "hello from "+from.host.Addr.String())
 				}
 			}
 		}
 	})
-	t.Run("a host whose cable is pulled is not heard and does not hear", func(t *testing.T) {
+	t.Run("a disconnected host neither sends nor receives", func(t *testing.T) {
 		l.Cut(1)
-		want(t, exchange(t, one, two, three), "z from 10.58.4.2")
+		checkReceived(t, exchange(t, one, two, three), "z from 10.58.4.2")
 		l.Heal(1)
-		wire(t, one, three)
+		waitForDelivery(t, one, three)
 		drain(t, one, two)
-		want(t, exchange(t, one, two, three), "a from 10.58.4.1", "z from 10.58.4.2")
-		want(t, one.hear(t, "z"), "z from 10.58.4.2") // and nothing from while it was cut
+		checkReceived(t, exchange(t, one, two, three), "a from 10.58.4.1", "z from 10.58.4.2")
+		checkReceived(t, one.receiveUntil(t, "z"), "z from 10.58.4.2") // nothing from the time when it was disconnected
 		drain(t, two)
 	})
 	t.Run("an interface that was down comes back with its group and its routes", func(t *testing.T) {
@@ -117,23 +119,23 @@ func TestMulticast(t *testing.T) {
 			t.Error("sending worked with the interface down")
 		}
 		three.host.LinkUp()
-		wire(t, three, one)
+		waitForDelivery(t, three, one)
 		drain(t, two, three, other)
-		want(t, exchange(t, other, two, three), "a from 192.168.77.9", "z from 10.58.4.2")
+		checkReceived(t, exchange(t, other, two, three), "a from 192.168.77.9", "z from 10.58.4.2")
 		drain(t, one, two, other)
 	})
-	t.Run("a muted host hears, a deaf one is heard", func(t *testing.T) {
+	t.Run("a muted host still receives and a deafened host still sends", func(t *testing.T) {
 		one.host.Mute("udp")
-		want(t, exchange(t, one, two, three), "z from 10.58.4.2")
-		want(t, one.hear(t, "z"), "z from 10.58.4.2")
+		checkReceived(t, exchange(t, one, two, three), "z from 10.58.4.2")
+		checkReceived(t, one.receiveUntil(t, "z"), "z from 10.58.4.2")
 		one.host.Clear()
 		one.host.Deafen("udp")
-		want(t, exchange(t, one, two, three), "a from 10.58.4.1", "z from 10.58.4.2")
+		checkReceived(t, exchange(t, one, two, three), "a from 10.58.4.1", "z from 10.58.4.2")
 		one.host.Clear()
-		want(t, exchange(t, two, three, one), "a from 10.58.4.2", "z from 10.58.4.3")
+		checkReceived(t, exchange(t, two, three, one), "a from 10.58.4.2", "z from 10.58.4.3")
 		drain(t, two, three, other)
 	})
-	t.Run("half of what comes is lost, then nothing", func(t *testing.T) {
+	t.Run("packet loss of 50 percent", func(t *testing.T) {
 		three.host.Lose(50)
 		for range 400 {
 			one.send(t, "a")
@@ -141,8 +143,8 @@ func TestMulticast(t *testing.T) {
 		three.host.Clear()
 		one.send(t, "z")
 		// 200 of 400 with a standard deviation of 10.
-		if n := len(three.hear(t, "z")); n < 120 || n > 280 {
-			t.Errorf("%d of 400 came through, want about half", n)
+		if n := len(three.receiveUntil(t, "z")); n < 120 || n > 280 {
+			t.Errorf("received %d of 400, want about half", n)
 		}
 	})
 }
@@ -150,7 +152,7 @@ func TestMulticast(t *testing.T) {
 func TestProgramsOnHosts(t *testing.T) {
 	l := New(t, 3)
 	foreign := l.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
-	t.Run("a client at one host, a program at another", func(t *testing.T) {
+	t.Run("client and server on different hosts", func(t *testing.T) {
 		ln, err := l.Host(2).Listen(t.Context(), "tcp", "10.58.4.2:80")
 		if err != nil {
 			t.Fatal(err)
@@ -158,18 +160,18 @@ func TestProgramsOnHosts(t *testing.T) {
 		serve(t, ln)
 		for _, from := range []*Host{l.Host(1), foreign} {
 			if got := get(t, from.HTTPClient(t), "10.58.4.2"); got != from.Addr.String() {
-				t.Errorf("from %s the program saw %q, want %v", from.Name, got, from.Addr)
+				t.Errorf("request from %s: the server saw client %q, want %v", from.Name, got, from.Addr)
 			}
 		}
 		via := l.Host(3).Forward(t, "10.58.4.2:80")
 		if got := get(t, http.DefaultClient, via); got != "10.58.4.3" {
-			t.Errorf("through a forward from host 3 the program saw %q", got)
+			t.Errorf("request forwarded by host 3: the server saw client %q, want 10.58.4.3", got)
 		}
 		if _, err := l.Host(1).Dial(t.Context(), "tcp", "www2:80"); !errors.Is(err, errNotNumericAddr) {
-			t.Errorf("a name was looked up: %v", err)
+			t.Errorf("dialing a host name: got %v, want errNotNumericAddr", err)
 		}
 	})
-	t.Run("a command runs at its host", func(t *testing.T) {
+	t.Run("a command runs in its host's namespace", func(t *testing.T) {
 		out, err := l.Host(2).Command(t.Context(), "ip", "-o", "-4", "addr", "show", "dev", "eth0").Output()
 		if err != nil || !strings.Contains(string(out), "10.58.4.2/24") {
 			t.Errorf("ip addr: %v: %s", err, out)
@@ -181,36 +183,36 @@ func TestProgramsOnHosts(t *testing.T) {
 	})
 }
 
-// exchange has two send in turn, "a" and "z", and says what the third heard.
-func exchange(t *testing.T, first, second, ear *probe) []string {
+// exchange sends "a" from first and then "z" from second, and returns what receiver gets.
+func exchange(t *testing.T, first, second, receiver *probe) []string {
 	t.Helper()
 	first.send(t, "a")
 	second.send(t, "z")
-	return ear.hear(t, "z")
+	return receiver.receiveUntil(t, "z")
 }
 
-func want(t *testing.T, got []string, want ...string) {
+func checkReceived(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Errorf("heard %q, want %q", got, want)
+		t.Errorf("received %q, want %q", got, want)
 	}
 }
 
-// wire sends from the one until the other hears, and leaves both without anything more to read of it.
-func wire(t *testing.T, from, ear *probe) {
+// waitForDelivery sends datagrams until receiver gets one, and then drains receiver.
+func waitForDelivery(t *testing.T, from, receiver *probe) {
 	t.Helper()
 	Eventually(t, 5*time.Second, func() error {
 		from.send(t, "ping")
-		if err := ear.conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+		if err := receiver.conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 			return err
 		}
-		_, _, _, err := ear.conn.ReadFrom(make([]byte, 1500))
+		_, _, _, err := receiver.conn.ReadFrom(make([]byte, 1500))
 		return err
 	})
-	drain(t, ear)
+	drain(t, receiver)
 }
 
-// drain reads what has arrived already.
+// drain discards the datagrams that have already arrived.
 func drain(t *testing.T, probes ...*probe) {
 	t.Helper()
 	for _, p := range probes {
@@ -225,7 +227,7 @@ func drain(t *testing.T, probes ...*probe) {
 	}
 }
 
-// serve answers with the address of the client.
+// serve starts a server that responds with the client's address.
 func serve(t *testing.T, ln net.Listener) {
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, _ := net.SplitHostPort(r.RemoteAddr)
@@ -256,11 +258,11 @@ func get(t *testing.T, client *http.Client, host string) string {
 func TestTwoLabsSideBySide(t *testing.T) {
 	a, b := New(t, 1), NewOn(t, netip.MustParsePrefix("10.99.0.0/24"), 2)
 	if a.namespacePrefix == b.namespacePrefix || b.Host(2).Addr != netip.MustParseAddr("10.99.0.2") {
-		t.Errorf("labs %s and %s, the second's host 2 is %v", a.namespacePrefix, b.namespacePrefix, b.Host(2).Addr)
+		t.Errorf("got lab prefixes %s and %s and host address %v, want different prefixes and 10.99.0.2", a.namespacePrefix, b.namespacePrefix, b.Host(2).Addr)
 	}
 }
 
-// A test that is killed cannot clean up: the janitor does.
+// A killed test cannot clean up, so the janitor must remove its lab.
 func TestLabOfAKilledTestIsRemoved(t *testing.T) {
 	if os.Getenv("LAB_TO_BE_KILLED") != "" {
 		l := New(t, 1)

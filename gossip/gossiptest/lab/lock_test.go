@@ -24,7 +24,7 @@ func TestLockIsExclusive(t *testing.T) {
 	select {
 	case <-waits:
 	case err := <-got:
-		t.Fatalf("the second did not wait: %v", err)
+		t.Fatalf("the second lock did not wait: %v", err)
 	}
 	first.Close()
 	if err := <-got; err != nil {
@@ -34,7 +34,7 @@ func TestLockIsExclusive(t *testing.T) {
 
 func TestLockBelongsToTheTestWithItsSubtests(t *testing.T) {
 	Lock(t)
-	t.Run("taken again by a subtest", func(t *testing.T) { Lock(t) })
+	t.Run("subtest locks again", func(t *testing.T) { Lock(t) })
 	h := machineLocks.held["TestLockBelongsToTheTestWithItsSubtests"]
 	if h.refCount != 1 {
 		t.Fatalf("held %d times after the subtest, want 1", h.refCount)

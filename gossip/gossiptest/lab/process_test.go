@@ -23,26 +23,26 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 func TestProcess(t *testing.T) {
-	t.Run("what it says can be waited for", func(t *testing.T) {
+	t.Run("WaitFor finds output", func(t *testing.T) {
 		p := Start(t, sh("echo one; echo two >&2; exec cat"))
 		if err := p.WaitFor(within(t, 10*time.Second), "two"); err != nil {
 			t.Error(err)
 		}
 	})
-	t.Run("one that ends without saying it is an error that shows what it said", func(t *testing.T) {
+	t.Run("WaitFor fails with the output if the process exits", func(t *testing.T) {
 		p := Start(t, sh("echo no such file; exit 3"))
 		err := p.WaitFor(within(t, 10*time.Second), "ready")
 		if err == nil || !strings.Contains(err.Error(), "no such file") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want an error with the output", err)
 		}
 		if p.Wait(t.Context()) == nil || p.ExitCode() != 3 {
 			t.Errorf("exit code %d, want 3", p.ExitCode())
 		}
 	})
-	t.Run("one that still runs keeps Wait until the context ends", func(t *testing.T) {
+	t.Run("Wait blocks until the context ends", func(t *testing.T) {
 		p := Start(t, exec.Command("sleep", "1000"))
 		if err := p.Wait(within(t, time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want a deadline error", err)
 		}
 	})
 	t.Run("a signal arrives", func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestProcess(t *testing.T) {
 func TestProcessHasOwnProcessGroup(t *testing.T) {
 	p := Start(t, sh("kill -TERM 0; sleep 1000")) // as Apache does
 	if err := p.Wait(within(t, 10*time.Second)); err == nil || p.ExitCode() != -1 {
-		t.Errorf("%v, want it ended by the signal", err)
+		t.Errorf("got %v, want the process killed by the signal", err)
 	}
 }
 
@@ -83,15 +83,16 @@ func TestUntil(t *testing.T) {
 	}
 	err := Until(within(t, time.Millisecond), func() error { return errors.New("www2 is still there") })
 	if err == nil || !strings.Contains(err.Error(), "www2 is still there") || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want the last error and why it ended", err)
+		t.Errorf("got %v, want the last error and the context's error", err)
 	}
 }
 
-// Programs at hosts that end with the same test are told so together: here the last one ends only once the first was told.
+// Cleanup signals all programs of a test before it waits for any. Here the second program exits
+// only after the first was signaled.
 func TestProgramsOnHostsStopTogether(t *testing.T) {
 	Need(t, "root", "ip")
 	h, first := New(t, 1).Host(1), filepath.Join(t.TempDir(), "first")
-	t.Run("of two", func(t *testing.T) {
+	t.Run("two programs", func(t *testing.T) {
 		for _, last := range []string{"touch " + first, "while [ ! -e " + first + " ]; do sleep 0.05; done"} {
 			p := h.Start(t, "sh", "-c", "trap '"+last+"; exit 0' TERM; echo ready; while :; do sleep 0.05; done")
 			if err := p.WaitFor(within(t, 10*time.Second), "ready"); err != nil {

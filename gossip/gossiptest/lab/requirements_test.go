@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// recorder stands in for a test, to see how it would end.
+// recorder is a fake testing.TB that records how a test ends.
 type recorder struct {
 	testing.TB
 	name    string
@@ -25,10 +25,10 @@ func (r *recorder) Fatalf(format string, a ...any) {
 
 func (r *recorder) end(verdict string) {
 	r.verdict <- verdict
-	panic(r) // ends it as Skip and Fatalf would
+	panic(r) // stop the test body, as Skip and Fatalf do
 }
 
-// verdict runs a test's body and says how the test would end: "pass", or with its reason "skip" or "fail".
+// verdict runs a test body and returns "pass", or "skip" or "fail" followed by the reason.
 func verdict(body func(t testing.TB)) string {
 	r := &recorder{name: "TestOther", verdict: make(chan string, 1)}
 	go func() {
@@ -47,10 +47,10 @@ func TestNeed(t *testing.T) {
 	for _, c := range []struct {
 		name, environment, need, want string
 	}{
-		{"without a word it is skipped, whatever is there", "", "go", "skip: needs go: set BACKHAND_TEST=all"},
-		{"where all is wanted, what is there lets it run", "all", "go", "pass"},
-		{"what is missing fails it, and says what to install", "all", "lost", "fail: BACKHAND_TEST=all, but the test needs lost: no such thing (Debian package"},
-		{"a misspelled need is never there", "all", "ngnix", "fail: BACKHAND_TEST=all, but the test needs \"ngnix\""},
+		{"skips without BACKHAND_TEST", "", "go", "skip: needs go: set BACKHAND_TEST=all"},
+		{"runs if the requirement is met", "all", "go", "pass"},
+		{"fails with the package name if it is missing", "all", "lost", "fail: BACKHAND_TEST=all, but the test needs lost: no such thing (Debian package"},
+		{"fails on an unknown requirement", "all", "ngnix", "fail: BACKHAND_TEST=all, but the test needs \"ngnix\""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("BACKHAND_TEST", c.environment)
@@ -66,7 +66,6 @@ func TestNeed(t *testing.T) {
 	}
 }
 
-// What Need tells people to install is what .ci/run installs.
 func TestCIInstallsRequiredPackages(t *testing.T) {
 	script, err := os.ReadFile("../../../.ci/run")
 	if err != nil {

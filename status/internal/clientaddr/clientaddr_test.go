@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// FuzzAppend reads any address of a connection and any fields of proxies: it is clear who asks, or the request is refused. No
-// address in a list is overlooked.
+// FuzzAppend tries arbitrary remote addresses and proxy headers. Append must either fail or return
+// every address in them.
 func FuzzAppend(f *testing.F) {
 	for _, s := range [][3]string{
 		{"127.0.0.1:1234", "", ""},
@@ -31,12 +31,12 @@ func FuzzAppend(f *testing.F) {
 		}
 		all, err := Append(nil, r)
 		if len(all) > maxAddrs {
-			t.Fatalf("%d addresses", len(all))
+			t.Fatalf("got %d addresses, want at most maxAddrs", len(all))
 		}
 		for _, a := range all {
 			again, err := appendAddress(nil, a.String())
 			if err != nil || again[0] != a || a.Zone() != "" || a.Is4In6() {
-				t.Errorf("%v: %v, %v", a, again, err)
+				t.Errorf("address %v is not normalized: round trip gave %v, %v", a, again, err)
 			}
 		}
 		if err != nil {
@@ -48,7 +48,7 @@ func FuzzAppend(f *testing.F) {
 		}
 		for i, text := range want {
 			if a, ok := addressOf(strings.Trim(text, " \t")); !ok || all[i] != a {
-				t.Errorf("%q asks, and not %v", text, all[i])
+				t.Errorf("%q was parsed as %v", text, all[i])
 			}
 		}
 		if !strings.Contains(forwarded, `"`) {
@@ -57,7 +57,7 @@ func FuzzAppend(f *testing.F) {
 	})
 }
 
-// checkForwarded checks that whoever a value of Forwarded names without quotes is among those found.
+// checkForwarded checks that found has every unquoted address of a Forwarded header.
 func checkForwarded(t *testing.T, value string, found []netip.Addr) {
 	t.Helper()
 	for element := range strings.SplitSeq(value, ",") {
@@ -67,13 +67,13 @@ func checkForwarded(t *testing.T, value string, found []netip.Addr) {
 				continue
 			}
 			if a, err := netip.ParseAddr(text); err == nil && !slices.Contains(found, a.Unmap().WithZone("")) {
-				t.Errorf("%v of %q was overlooked: %v", a, value, found)
+				t.Errorf("%v in %q is missing from %v", a, value, found)
 			}
 		}
 	}
 }
 
-// addressOf reads an address with or without a port, another way.
+// addressOf parses an address with an optional port, independently of the code under test.
 func addressOf(text string) (netip.Addr, bool) {
 	a, err := netip.ParseAddr(text)
 	if err != nil {
@@ -89,7 +89,7 @@ func TestUnixSocketClientIsRejected(t *testing.T) {
 	for _, peer := range []string{"@", "", "/run/client.sock"} {
 		_, err := Append(nil, &http.Request{RemoteAddr: peer})
 		if err == nil || !strings.Contains(err.Error(), "Unix socket") {
-			t.Errorf("%q: %v", peer, err)
+			t.Errorf("%q: got %v, want an error about a Unix socket", peer, err)
 		}
 	}
 }
