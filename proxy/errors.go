@@ -59,10 +59,8 @@ func (x *exchange) writeLocalResponse(err error) {
 	}
 	x.status = status
 	x.writeWholeResponse(filter.FromAgent, page, body)
-	if x.reason == failure.MembersRefused {
-		if e, ok := errors.AsType[*memberError](err); ok {
-			x.reason = e.reason // only for the Outcome; the response remains that of a refusal
-		}
+	if x.reason == failure.MembersRefused || x.reason == failure.OriginDown {
+		x.reason = underlyingReason(err) // only for the Outcome; the response remains a refusal
 	}
 }
 

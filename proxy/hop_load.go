@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"bytes"
 	"context"
 	"fmt"
@@ -225,7 +226,7 @@ func (at *attempt) handleRefusal(r failure.Reason) error {
 		err.Cause = fmt.Errorf("%w: %w", err.Cause, reported)
 	}
 	if hasCause {
-		x.unreached.originErr = hop.ParseCause(string(label), err)
+		x.unreached.originErr = hop.ParseCause(string(label), errors.New(reportedBy(at)))
 	}
 	load, hasLoad := at.reportedLoad()
 	busy := r == failure.MembersRefused && string(x.res.Value(h1.BackhandRefused)) == hop.RefusedBusy

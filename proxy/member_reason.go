@@ -106,12 +106,31 @@ func (at *attempt) reportedError() *memberError {
 //go:noinline
 func (at *attempt) recordReportedError() {
 	if e := at.reportedError(); e != nil {
-		where := "reported by the agent at " + at.dest.Addr
+		where := reportedBy(at)
 		if e.fault != nil {
 			where = e.fault.Error() + " (" + where + ")"
 		}
 		at.x.reason, at.x.outcome.Err = e.reason, failure.New(e.reason, errors.New(where))
 	}
+}
+
+func reportedBy(at *attempt) string { return "reported by the agent at " + at.dest.Addr }
+
+// underlyingReason returns the reason of err for logs and traces. If an agent returns a request
+// that its origin has failed, that is the origin's failure, on both sides of the hop.
+func underlyingReason(err error) failure.Reason {
+	reason := failure.ReasonOf(err)
+	switch reason {
+	case failure.MembersRefused:
+		if e, ok := errors.AsType[*memberError](err); ok {
+			return e.reason
+		}
+	case failure.OriginDown:
+		if e := newMemberError(err); e.reachedOrigin() {
+			return e.reason
+		}
+	}
+	return reason
 }
 
 // isRefusal reports whether the response returns a hop whose request has not reached the origin.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/failure"
 )
 
 // serveRaw starts an origin that sends response and closes the connection, or hangs if response is
@@ -150,11 +151,32 @@ func TestCrashBehindAgentIsAnAttempt(t *testing.T) {
 			for _, n := range counters {
 				received += int(n.Load())
 			}
+			if o.Empty != "" || strings.Contains(o.Err.Error(), "refused") {
+				t.Errorf("%s: fallback %q, error %q; want neither a fallback nor a refusal", kind, o.Empty, o.Err)
+			}
 			if received != want || o.Attempts != want || o.Refusals != 0 || o.Reason != "closed" {
 				t.Errorf("%s: %d received, %d attempts, %d refusals, reason %q; want %d attempts",
 					kind, received, o.Attempts, o.Refusals, o.Reason, want)
 			}
 		})
+	}
+}
+
+func TestUnderlyingReason(t *testing.T) {
+	closed := failure.New(failure.MemberClosedEarly, io.EOF)
+	for _, tc := range []struct {
+		err  error
+		want string
+	}{
+		{closed, "closed"},
+		{failure.New(failure.OriginDown, closed), "closed"},
+		{failure.New(failure.OriginDown, failure.New(failure.ConnectFailed, nil)), "origin"},
+		{failure.New(failure.MembersRefused, parseMemberError("closed")), "closed"},
+		{failure.New(failure.MembersRefused, nil), "refused"},
+	} {
+		if got := underlyingReason(tc.err).Label(); got != tc.want {
+			t.Errorf("%v: got %s, want %s", tc.err, got, tc.want)
+		}
 	}
 }
 

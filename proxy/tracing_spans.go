@@ -98,7 +98,7 @@ func (s *attemptSpan) recordResponse(at *attempt, errp *error) {
 	case err == errHedgeWon, failure.ReasonOf(err) == failure.ClientGone:
 		s.isCanceled, s.errorLabel = true, ""
 	default:
-		s.errorLabel = failure.ReasonOf(err).Label()
+		s.errorLabel = underlyingReason(err).Label()
 	}
 }
 
