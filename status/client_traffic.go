@@ -48,12 +48,15 @@ func (c *clientCounters) observe(o *Observation) {
 	if o.Status < 500 && o.Reason != reasonAborted {
 		return
 	}
-	reason := o.Reason
-	if reason == "empty" && o.Hold == "expired" {
-		reason = "hold"
+	member, reason := o.Member, o.Reason
+	if reason == "empty" {
+		member = "" // an empty chain is not the fault of the member that was tried before
+		if o.Hold == "expired" {
+			reason = "hold"
+		}
 	}
-	if last := c.lastError.Load(); last == nil || *last != (errorSource{o.Member, reason, o.Status}) {
-		c.lastError.Store(&errorSource{strings.Clone(o.Member), strings.Clone(reason), o.Status})
+	if last := c.lastError.Load(); last == nil || *last != (errorSource{member, reason, o.Status}) {
+		c.lastError.Store(&errorSource{strings.Clone(member), strings.Clone(reason), o.Status})
 	}
 	c.errors.Add(1)
 }

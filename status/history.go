@@ -19,6 +19,8 @@ const (
 	minBaselineSteps  = 12 // steps needed before a baseline exists
 	timelineSeconds   = 60
 	maxRecentFailures = 5
+	// outageEcho is how long a member's counters and beats may still have errors from its outage.
+	outageEcho = 3 * sampleInterval / 2
 )
 
 // History records events, 15 minutes of each farm and one minute of each member for the status
@@ -77,6 +79,7 @@ type memberHistory struct {
 
 	condition      Condition
 	conditionSince time.Time
+	lostAt         time.Time // the last sample that began with the condition Lost
 	incident       *incident // the most recent incident, if any
 }
 
@@ -203,7 +206,14 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64) {
 			w.busySlots = float64(live.Active())
 		}
 	}
-	p.localFailures.add(p.failed.advanceTo(live.Failed()) / seconds)
+	failureRate := p.failed.advanceTo(live.Failed()) / seconds
+	if p.condition == Lost {
+		p.lostAt = h.lastSampleAt
+	}
+	if m.state() == Up && h.lastSampleAt.Sub(p.lostAt) < outageEcho {
+		failureRate, w.errorRate = 0, 0
+	}
+	p.localFailures.add(failureRate)
 	p.requests.add(w.requestRate)
 	p.errors.add(w.errorRate)
 	p.busySlots.add(w.busySlots)

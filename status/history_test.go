@@ -112,3 +112,16 @@ func TestRouteShowsRecentDestinations(t *testing.T) {
 		t.Error(got.Rate, got.Left, got.To)
 	}
 }
+
+func TestErrorsOfAnOutageDoNotOutlastIt(t *testing.T) {
+	s := newStage(3).play(2)
+	s.down("www1", "refused")
+	s.play(3).down("www1", "")
+	service := &s.node("www1").Services[0]
+	service.Errors = 1000 // its first beat after the outage
+	s.play(1)
+	service.Errors = 0
+	if v := s.play(3).view(); len(v.Events) != 1 {
+		t.Errorf("got the events %+v, want only the outage", v.Events)
+	}
+}

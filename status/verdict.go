@@ -113,7 +113,7 @@ func (cs *clusterStatus) causes() []trackedCause {
 			continue
 		}
 		i := slices.IndexFunc(all, func(c trackedCause) bool { return c.causeKey == old.causeKey && c.Until.IsZero() })
-		if i >= 0 {
+		if i >= 0 && cs.now.Sub(old.Until) < eventReopenWindow {
 			all[i].Since = cmp.Or(all[i].Since, old.Since)
 		}
 		if old.resolvedText != "" && (i < 0 || all[i].Level < old.Level) {

@@ -104,6 +104,17 @@ func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	}
 }
 
+func TestNewErrorsAreNotDatedFromEarlierOnes(t *testing.T) {
+	s := newStage(3).play(5)
+	s.clients("lb", "web", 60, 30, time.Millisecond)
+	s.play(5).clients("lb", "web", 60, 0, time.Millisecond)
+	s.play(20).clients("lb", "web", 60, 30, time.Millisecond)
+	began := s.play(1).now
+	if c := s.play(3).view().Verdict.Causes; len(c) != 1 || !c[0].Since.Equal(began) {
+		t.Errorf("got the causes %+v, want one since %v", c, began)
+	}
+}
+
 func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
 	s := newStage(3).play(5)
 	s.now = s.now.Add(30 * time.Second)
