@@ -78,7 +78,7 @@ func runErrors(c *cli.Context) error {
 	case countAnswers(report.Hosts) == 0:
 		return errNoHostAnswered
 	case q.ID != "" && len(report.Failures) == 0:
-		return errors.New("the request was not found")
+		return errors.New("the request was not found by its whole ID, or its first 8 or more characters")
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []st
 	for _, hop := range f.Hops {
 		text := "on " + hop.Node + ": " + describeFailureStatus(hop)
 		if hop.Error != "" {
-			text += ": " + hop.Error
+			text += ": " + strings.TrimPrefix(hop.Error, hop.Reason+": ")
 		}
 		add("hop", text)
 	}

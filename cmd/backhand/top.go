@@ -119,6 +119,11 @@ func formatTopReport(r agent.TopReport) string {
 		}
 	}
 	lines := append(wrapReportText("", summary), formatMissingHosts(r.Hosts)...)
+	for _, h := range r.Hosts {
+		if h.Partial > 0 {
+			lines = append(lines, h.Name+" has counted only the last "+formatDuration(time.Duration(h.Partial)*time.Second)+".")
+		}
+	}
 
 	// The lists form one table, so that their columns line up.
 	titles := []string{"REQUESTS", "PER SEC", "ERRORS", "4XX", "MEAN", "MAX"}

@@ -96,6 +96,9 @@ type Host struct {
 	// Complete has, for each class of failures, the number of seconds back to which the host's list
 	// has no gaps. Only 'backhand errors' sets it.
 	Complete map[string]float64 `json:"complete_seconds,omitempty"`
+	// Partial is the number of seconds that a load balancer has counted, if that is less than the
+	// report's period, as after a restart. Only 'backhand top' sets it.
+	Partial float64 `json:"partial_seconds,omitempty"`
 }
 
 func toDuration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

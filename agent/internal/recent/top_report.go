@@ -111,6 +111,13 @@ func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
 			addRows(clients, a.Clients, a.Seconds)
 		}
 	}
+	// Hosts' minutes begin at different times, so their periods may exceed q.Minutes unequally.
+	wanted := min(report.Seconds, 60*float64(min(cmp.Or(q.Minutes, MaxMinutes), MaxMinutes)))
+	for i, r := range replies {
+		if r.IsFront && r.Problem == "" && r.Answer.Seconds < 0.9*wanted {
+			report.Hosts[i].Partial = max(r.Answer.Seconds, 1)
+		}
+	}
 	limit := max(cmp.Or(q.Limit, 10), 1)
 	byRequests := func(r Row) float64 { return float64(r.Requests) }
 	report.Busiest, report.Clients = rankRows(paths, limit, byRequests), rankRows(clients, limit, byRequests)

@@ -38,6 +38,18 @@ func letters(n int) string {
 	return string(b)
 }
 
+func TestRestartedLoadBalancerIsMarked(t *testing.T) {
+	reply := func(isFront bool, seconds float64) Reply[TopAnswer] {
+		return Reply[TopAnswer]{IsFront: isFront, Answer: TopAnswer{Seconds: seconds, Total: Row{Requests: 1}}}
+	}
+	report := MergeTop(TopQuery{}, []Reply[TopAnswer]{reply(true, 359), reply(true, 301), reply(true, 7), reply(false, 7)})
+	for i, want := range []float64{0, 0, 7, 0} {
+		if got := report.Hosts[i].Partial; got != want {
+			t.Errorf("host %d: got a partial period of %v s, want %v", i, got, want)
+		}
+	}
+}
+
 func TestQuietSiteIsCountedExactly(t *testing.T) {
 	fronts, member := []*Recorder{NewRecorder(testStart), NewRecorder(testStart)}, NewRecorder(testStart)
 	for i := range 3000 {
