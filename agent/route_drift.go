@@ -126,12 +126,12 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 }
 
 // describeRoute returns the settings of r, without its hosts and without the values that are local
-// to a host: ports, paths and contents of files, and header values that name the node or come from
-// environment variables. Networks are left to the comparison of access rules.
+// to a host: ports, paths and contents of files, header values that name the node, and environment
+// variables in headers and the body. Networks are left to the comparison of access rules.
 func describeRoute(cfg *config.Config, r config.Route) string {
 	local := fmt.Sprint(len(r.Listen) > 0, r.Users != "", r.Allow != nil, r.Deny != nil)
 	r.Name, r.Host, r.InheritedFarms, r.Listen, r.Users, r.Allow, r.Deny = "", nil, nil, nil, "", nil, nil
-	r.Files = slices.Sorted(slices.Values(r.Files))
+	r.Files, r.Body = slices.Sorted(slices.Values(r.Files)), cfg.Hide(r.Body)
 	return string(appendSettings([]byte(local), cfg, reflect.ValueOf(r)))
 }
 

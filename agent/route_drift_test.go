@@ -55,6 +55,9 @@ func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
 		{root, "{path='/', farm='web', max_body='1MB'}", false},
 		{root, "{path='/', farm='web', forward_auth={url='http://auth/'}}", false},
 		{"{path='/', farm='web', request_headers={A='1'}}", "{path='/', farm='web', request_headers={A='2'}}", false},
+		{"{answer=200, body='a'}", "{answer=200, body='b'}", false},
+		{"{intercept_errors=[404, 410]}", "{intercept_errors=[410, 404]}", true},
+		{"{intercept_errors=[404]}", "{intercept_errors=true}", false},
 		{get + "," + put, put + "," + get, false},
 	} {
 		content := map[string]string{"nets": "192.0.2.0/24", "a.html": "sorry"}

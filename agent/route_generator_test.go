@@ -44,6 +44,10 @@ var routeSettings = []routeSetting{
 	{key: "redirect", percent: 8, values: quoted("https", "https://other.test/", "/b?")},
 	{key: "answer", percent: 30, values: []string{"301"}, applies: has("redirect")},
 	{key: "answer", percent: 15, values: []string{"204", "403", "403", "404", "404", "503"}, applies: lacks("redirect")},
+	{key: "body", percent: 40, values: quoted("", "{uri}"), applies: func(r randomRoute) bool {
+		return r["answer"] >= "400"
+	}},
+	{key: "content_type", percent: 50, values: quoted("application/json"), applies: has("body")},
 	{key: "split", percent: 20, applies: forwards, values: []string{
 		"{ api = 50, web = 50 }",
 		"{ own = 100, web = 0 }", "{ api = 0, own = 30, web = 70 }", "{ api = 100, web = 0 }",
@@ -96,7 +100,7 @@ var routeSettings = []routeSetting{
 	{key: "hold", percent: 5, values: quoted("0s", "1ms")}, // requests for an empty farm wait that long
 	{key: "retry_404", percent: 5, values: []string{"true", "false"}},
 	{key: "error_pages", percent: 5, values: []string{`{ 4xx = "{dir}/page.html" }`, `{ 503 = "" }`, "{}"}},
-	{key: "intercept_errors", percent: 5, values: []string{"true", "false"}},
+	{key: "intercept_errors", percent: 5, values: []string{"true", "false", `[404, "5xx"]`}},
 	{key: "compress", percent: 7, values: []string{"true", "false", `["gzip"]`}},
 	{key: "compress_types", percent: 5, values: []string{`["text/*"]`}},
 	{key: "compress_min_size", percent: 5, values: []string{"0", `"2KiB"`}},

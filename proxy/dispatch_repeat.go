@@ -179,6 +179,10 @@ func storeResponse(x *exchange) *storedResponse {
 func (s *storedResponse) relay(x *exchange) {
 	x.stopWatching()
 	x.status = x.res.Status
-	x.writeWholeResponse(filter.FromPage, nil, s.body)
+	body, page := s.body, x.rules.FindPage(x.status, isFromMemberAgent(x))
+	if page != nil {
+		body = page.Body
+	}
+	x.writeWholeResponse(filter.FromPage, page, body)
 	x.updateNow()
 }

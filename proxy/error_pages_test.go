@@ -178,3 +178,51 @@ func TestExplainShowsResponseRules(t *testing.T) {
 		}
 	})
 }
+
+func TestInterceptedStatuses(t *testing.T) {
+	intercept := func(statuses ...string) Rules {
+		return Rules{Responses: &ResponseRules{InterceptErrors: new(true), InterceptStatuses: statuses}}
+	}
+	site := func(l *lab) *Site {
+		return &Site{Responses: pagesOf(l.t, "site", "4xx", "5xx"), Routes: l.routes(
+			Route{Farm: "web", Chain: l.chain(), Rules: intercept("404", "5xx")},
+			Route{Path: "/all", Rules: intercept("4xx")},
+			Route{Path: "/api", Rules: intercept()},
+			Route{Path: "/mixed", When: `!(header("Accept") contains "text/html")`, Rules: intercept()},
+		)}
+	}
+	server := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		w.Header().Set("Allow", "POST")
+		w.Header().Set("Content-Range", "bytes */5")
+		failingServer(w, r)
+	}
+	throughAgents(t, site, server, func(t *testing.T, l *lab) {
+		for _, tc := range []struct{ request, body, header string }{
+			{request("GET", "/?status=404"), "site 4xx", "Set-Cookie: a=b"},
+			{request("GET", "/?status=404"), "site 4xx", "Content-Range: "},
+			{request("HEAD", "/?status=404"), "", "Content-Length: 8"},
+			{request("GET", "/?status=403"), "member", `Etag: "e"`},
+			{request("GET", "/?status=500"), "site 5xx", ""},
+			{request("POST", "/?status=404", "Content-Type: application/grpc"), "member", ""},
+			{request("GET", "/all?status=401"), "site 4xx", "Www-Authenticate: Bearer"},
+			{request("GET", "/all?status=405"), "site 4xx", "Allow: POST"},
+			{request("GET", "/all?status=416"), "site 4xx", "Content-Range: bytes */5"},
+			{request("GET", "/all?status=429"), "site 4xx", "Retry-After: 7"},
+			{request("GET", "/all?status=500"), "member", ""},
+			{request("GET", "/api?status=404"), "member", ""},
+			{request("GET", "/mixed?status=404", "Accept: application/json"), "member", ""},
+			{request("GET", "/mixed?status=404", "Accept: text/html"), "site 4xx", ""},
+		} {
+			r := l.send(tc.request)
+			name, value, _ := strings.Cut(tc.header, ": ")
+			if !strings.Contains(tc.request, fmt.Sprint("status=", r.StatusCode)) || r.body != tc.body || r.Header.Get(name) != value {
+				t.Errorf("%q: got %d %q with %v", tc.request, r.StatusCode, r.body, r.Header)
+			}
+		}
+		got := fmt.Sprint(l.handler["front"].Explain(Question{Host: "a", Target: "/"}).Rules)
+		if want := "{intercept_errors 404 5xx route /}"; !strings.Contains(got, want) {
+			t.Errorf("explain shows %s, want %s", got, want)
+		}
+	})
+}

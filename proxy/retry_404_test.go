@@ -59,7 +59,9 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 	}
 	route := Route{Farm: "web", Chain: l.chain(order)}
 	route.Retry404 = new(true)
-	l.agent("front", frontAddr, &Site{Routes: l.routes(route)})
+	withPage := Route{Path: "/page", Rules: Rules{Responses: pagesOf(l.t, "page", "404")}}
+	withPage.Responses.InterceptErrors, withPage.Responses.InterceptStatuses = new(true), []string{"404"}
+	l.agent("front", frontAddr, &Site{Routes: l.routes(route, withPage)})
 	return f
 }
 
@@ -80,6 +82,21 @@ func (f *versionFarm) handler(name, response string) http.HandlerFunc {
 		w.Header().Set("Set-Cookie", "app="+name)
 		w.WriteHeader(status)
 		fmt.Fprint(w, body)
+	}
+}
+
+func TestRetry404PrecedesErrorPage(t *testing.T) {
+	for spec, want := range map[string]string{
+		"1:404 2:200": "200 m1", "1:404 2:404": "404 page 404", "1:big 2:404": "404 page 404", "1:404 1:200": "404 page 404",
+	} {
+		for _, kind := range memberKinds {
+			inLab(t, func(t *testing.T, l *lab) {
+				newVersionFarm(l, kind, spec)
+				if res := l.send(request("GET", "/page")); fmt.Sprint(res.StatusCode, " ", res.body) != want {
+					t.Errorf("%s, %s: got %d %.20q, want %s", spec, kind, res.StatusCode, res.body, want)
+				}
+			})
+		}
 	}
 }
 

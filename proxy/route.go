@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/headers"
@@ -39,7 +41,7 @@ type Route struct {
 	// Redirect is a URL or path that replaces Path in a redirect. Nothing is appended if it
 	// contains ?, #, {path} or {uri}, and a trailing ? is removed. See also [RedirectHTTPS].
 	Redirect string
-	// Answer is the status of a Redirect (default 308), or else of a fixed response without a body.
+	// Answer is the status of a Redirect (default 308), or else of a fixed response.
 	Answer int
 	Rules
 
@@ -215,12 +217,27 @@ func (r *route) compileRules() []error {
 	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
+	if r.hasBody() {
+		errAnswer = cmp.Or(errAnswer, r.checkBody())
+	}
 	r.isTerminal = respondsItself || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
 	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero()
 	r.isLabel = !r.hasRules && !r.isTerminal && r.Name != ""
 	r.hasRules = r.hasRules || r.isLabel
 	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
+}
+
+func (r *route) hasBody() bool { return r.Body != "" || r.ContentType != "" }
+
+func (r *route) checkBody() error {
+	switch {
+	case r.Redirect != "" || r.Answer == 0 || r.Answer == 204 || r.Answer == 205:
+		return errors.New("a body needs an answer other than 204 and 205, and no redirect")
+	case !h1.ValidValue([]byte(r.ContentType)):
+		return fmt.Errorf("invalid content type %q", r.ContentType)
+	}
+	return nil
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.

@@ -34,7 +34,7 @@ var ruleKinds = []ruleKind{
 		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
 	}},
 	{"answer", true, inheritedRoutes, func(r *ruleInput) (filter.Filter, bool) {
-		return access.Answer(r.Answer), deniesAccess(r.route)
+		return r.compileAnswer(), deniesAccess(r.route)
 	}},
 	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Deny{Networks: access.NewNetworks(r.index, r.Deny, r.denied)}, r.Deny != nil
@@ -77,7 +77,7 @@ var ruleKinds = []ruleKind{
 		return url, true
 	}},
 	{"answer", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
-		return access.Answer(r.Answer), r.Answer != 0 && r.Redirect == ""
+		return r.compileAnswer(), r.Answer != 0 && r.Redirect == ""
 	}},
 	{"max_body", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.MaxBody(r.MaxBody), r.MaxBody != 0
@@ -127,7 +127,13 @@ var ruleKinds = []ruleKind{
 	}},
 	{"intercept_errors", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
 		intercept := r.responses.InterceptErrors
-		return errorpages.Intercept(intercept != nil && *intercept), intercept != nil
+		if intercept == nil || !*intercept {
+			return errorpages.Intercept{}, intercept != nil
+		}
+		if statuses := r.responses.InterceptStatuses; statuses != nil {
+			return errorpages.Intercept(statuses), true
+		}
+		return errorpages.Intercept{"5xx"}, true
 	}},
 	// The header rules precede compression, so that they can prevent it and cannot remove its Vary.
 	{"compress", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
@@ -146,6 +152,14 @@ type ruleInput struct {
 	*route
 	responses ResponseRules // zero if the route has none
 	errs      []error
+}
+
+func (r *ruleInput) compileAnswer() *access.Answer {
+	a := &access.Answer{Status: r.Answer}
+	if r.hasBody() {
+		a.Body, a.ContentType = []byte(r.Body), cmp.Or(r.ContentType, "text/plain; charset=utf-8")
+	}
+	return a
 }
 
 // headerRules compiles the valid fields, and records the errors of the others.

@@ -40,6 +40,10 @@ type Rules struct {
 	// ForwardAuth lets an external service decide on each request. It may be nil.
 	ForwardAuth *ForwardAuth
 
+	// Body and ContentType belong to the fixed response of Route.Answer. If either is set, Body is
+	// sent literally, in place of an error page. The default type is plain text in UTF-8.
+	Body, ContentType string
+
 	MaxBody      int64         // overrides Site.MaxBody, also over a hop; 0: inherit; <0: none
 	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit
 	Buffer       Buffering
@@ -207,6 +211,9 @@ type ResponseRules struct {
 	ErrorPages map[string]*ErrorPage
 	// InterceptErrors also uses ErrorPages for members' 5xx responses.
 	InterceptErrors *bool
+	// InterceptStatuses, unless it is nil, lists the statuses to which InterceptErrors applies
+	// instead of 5xx, in the form of the keys of ErrorPages.
+	InterceptStatuses []string
 
 	// Compress lists "zstd" and "gzip" in order of preference. If empty but not nil, it disables
 	// compression.

@@ -76,6 +76,8 @@ var foreignSettings = []struct{ keys, instead string }{
 			"tls_version",
 		"set min_tls in the [[listen]]",
 	},
+	{"ssl_reject_handshake sni_strict", "set strict_sni in the [[listen]]"},
+	{"default_type", "set content_type in a [[route]] with answer and body"},
 	{
 		"ssl_client_certificate ssl_verify_client client_certificate client_auth " +
 			"require_client_cert mtls",

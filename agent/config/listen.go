@@ -51,6 +51,8 @@ type Listen struct {
 	ToHTTPS bool
 	// MinTLS is the minimum TLS version. Zero means 1.2.
 	MinTLS uint16
+	// StrictSNI refuses the TLS handshake for a name or address that no certificate covers.
+	StrictSNI bool
 	// ClientCAs, if not nil, makes the listener request client certificates. Routes require them.
 	ClientCAs *x509.CertPool
 	ClientCA  string // path of the ClientCAs file
@@ -333,6 +335,7 @@ func (p *parser) readListenPolicy(s *section, l *Listen) {
 			"requests count as https: move it to the listener for plain HTTP")
 	}
 	l.MinTLS = p.readMinTLS(s)
+	l.StrictSNI = s.Bool("strict_sni")
 	if file, ok := s.String("client_ca", `"/etc/backhand/clients.pem"`); ok {
 		l.ClientCA, l.ClientCAs = file, p.readClientCAs(s, file)
 	}
@@ -340,7 +343,7 @@ func (p *parser) readListenPolicy(s *section, l *Listen) {
 		p.Wrong(s.LineOf("redirect"),
 			"listen.redirect is set on a TLS listener: move it to the listener without certificates")
 	}
-	for _, key := range []string{"min_tls", "client_ca"} {
+	for _, key := range []string{"min_tls", "client_ca", "strict_sni"} {
 		if s.Has(key) && !s.Has("certificates") {
 			p.Wrong(s.LineOf(key),
 				"listen.%s applies only to a TLS listener: add certificates, or remove it", key)

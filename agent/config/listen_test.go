@@ -147,7 +147,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 			[]string{"4: unknown setting listen.backlog: remove it; listen accepts address, " +
 				"behind_tls, certificates, client_ca, clients, connections, " +
 				"connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, " +
-				"response_headers"},
+				"response_headers, strict_sni"},
 		},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -24,9 +24,7 @@ func (p *parser) readResponseRules(s *section) *proxy.ResponseRules {
 	if r.CompressMinSize == 0 && s.Has("compress_min_size") {
 		r.CompressMinSize = 1
 	}
-	if s.Get("intercept_errors") != nil {
-		r.InterceptErrors = new(s.Bool("intercept_errors"))
-	}
+	p.readInterceptErrors(s, &r)
 	if !slices.ContainsFunc(responseRuleKeys, s.Has) {
 		return nil
 	}
@@ -34,6 +32,29 @@ func (p *parser) readResponseRules(s *section) *proxy.ResponseRules {
 }
 
 var errorPageKey = regexp.MustCompile(`^[45](\d\d|xx)$`)
+
+// readInterceptErrors reads intercept_errors: true, false or a list of statuses.
+func (p *parser) readInterceptErrors(s *section, r *proxy.ResponseRules) {
+	const key = "intercept_errors"
+	v := s.Get(key)
+	if v == nil {
+		return
+	}
+	if !v.IsList && !errorPageKey.MatchString(fmt.Sprint(v.Raw)) {
+		r.InterceptErrors = new(s.Bool(key))
+		return
+	}
+	for _, e := range v.Elements() {
+		if status := fmt.Sprint(e.Raw); errorPageKey.MatchString(status) {
+			r.InterceptStatuses = append(r.InterceptStatuses, status)
+		} else {
+			p.Wrong(s.LineOf(key), `%s has %s: use statuses from 400 to 599, "4xx" or "5xx"`,
+				s.FullKey(key), e.Describe())
+		}
+	}
+	slices.Sort(r.InterceptStatuses) // the order must not make the routes of two agents differ
+	r.InterceptErrors = new(r.InterceptStatuses != nil)
+}
 
 func (p *parser) readErrorPages(s *section) map[string]*proxy.ErrorPage {
 	const key, example = "error_pages", `"/etc/backhand/sorry.html"`

@@ -52,10 +52,22 @@ func TestResponseRuleErrors(t *testing.T) {
 		`compress_types = ["html"]`:      "use a media type",
 		`compress_types = []`:            "set compress = false",
 		`intercept_errors = "sometimes"`: "true or false",
+		`intercept_errors = [404, 302]`:  "has 302: use statuses from 400 to 599",
 	} {
 		got := found(t, "cluster = \"a\"\n[proxy]\n"+setting, env)
 		if len(got) != 1 || !strings.HasPrefix(got[0], "3:") || !strings.Contains(got[0], want) {
 			t.Errorf("%s: got %q, want %q", setting, got, want)
+		}
+	}
+}
+
+func TestInterceptErrorsTakesStatuses(t *testing.T) {
+	for value, want := range map[string]string{
+		`true`: "true []", `[]`: "false []", `404`: "true [404]", `["5xx", 410, "404"]`: "true [404 410 5xx]",
+	} {
+		r := good(t, "cluster = 'a'\n[proxy]\nintercept_errors = "+value, host()).Proxy.Site().Responses
+		if got := fmt.Sprint(*r.InterceptErrors, r.InterceptStatuses); got != want {
+			t.Errorf("%s: got %s, want %s", value, got, want)
 		}
 	}
 }

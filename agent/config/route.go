@@ -122,6 +122,7 @@ func (p *parser) readRoute(s *section) {
 	if noFarm := p.readDirectResponse(s, &r); !noFarm {
 		target = p.readRouteFarm(s, &r)
 	}
+	p.readAnswerBody(s, &r)
 	p.checkRegex(s, &r)
 	r.Chain = p.readChain(s)
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")

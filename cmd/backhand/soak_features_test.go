@@ -41,7 +41,7 @@ response_headers = { X-Client = "{client}" }
 max_body = "10MiB"
 response_head = "5m"
 error_pages = { 4xx = "{dir}/error.html", 5xx = "{dir}/error.html" }
-intercept_errors = true
+intercept_errors = [404, "5xx"]
 compress = true
 compress_types = ["*/*"]
 compress_min_size = "500B"
@@ -92,6 +92,12 @@ files = ["*.bak"]
 when = 'method == "GET"'
 answer = 404
 error_pages = { 404 = "{dir}/error.html" }
+[[route]]
+host = "features.test"
+path = "/robots.txt"
+answer = 200
+body = "User-agent: *\n"
+content_type = "text/plain"
 [[route]]
 host = "features.test"
 path = "/loop"
@@ -173,6 +179,7 @@ func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error 
 		{"/", "Cookie", "", 401},
 		{"/", "Sec-Fetch-Mode", "navigate", 302},
 		{"/a.bak", "Cookie", "", 404},
+		{"/robots.txt", "Cookie", "", 200},
 		{"/loop", "Cookie", "", 308},
 		{"/password", "Authorization", "Basic YW5uOnNlY3JldA==", 204},
 		{"/password", "Authorization", "Basic YW5uOndyb25n", 401},

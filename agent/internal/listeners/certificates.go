@@ -19,6 +19,8 @@ type certSelector struct {
 	set atomic.Pointer[certificateSet]
 	// tls survives reloads, so that its session tickets stay valid.
 	tls *tls.Config
+
+	strictSNI atomic.Bool
 }
 
 // AutoCertFunc returns the ACME certificate for a name, or nil. For "" it returns any of them.
@@ -36,6 +38,7 @@ type certificateSet struct {
 func newCertSelector(auto AutoCertFunc, list []config.Certificate) *certSelector {
 	c := &certSelector{}
 	c.tls = &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: c.getCertificate}
+	c.tls.GetConfigForClient = c.refuseUnknownName
 	c.replace(auto, list)
 	return c
 }

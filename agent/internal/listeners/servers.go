@@ -80,6 +80,9 @@ func (s *server) configure(l config.Listen) proxy.ServerConfig {
 		s.certs.replace(auto, l.Certificates)
 		cfg.TLS = s.certs.tls
 	}
+	if l.TLS() {
+		s.certs.strictSNI.Store(l.StrictSNI)
+	}
 	if _, isUnix := l.UnixPath(); len(l.ProxyProtocol) > 0 {
 		cfg.ProxyFrom = func(addr netip.Addr) bool { return isUnix || component.ContainsAddr(l.ProxyProtocol, addr) }
 	}

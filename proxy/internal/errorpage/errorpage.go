@@ -96,6 +96,9 @@ func ForbidCaching(res *h1.Response) {
 // Retry-After, WWW-Authenticate, Set-Cookie and Access-Control-Allow-Origin.
 func (p *Page) SetHeaders(res *h1.Response) {
 	dropHeaders(res, func(name string) bool {
+		if name == "content-range" && res.Status == http.StatusRequestedRangeNotSatisfiable {
+			return false // it has the length of the requested resource
+		}
 		return strings.HasPrefix(name, "content-") || slices.Contains(bodyHeaders, name)
 	})
 	res.Framing, res.Length = h1.FramingLength, int64(len(p.Body))

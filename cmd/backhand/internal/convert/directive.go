@@ -26,6 +26,9 @@ type directive struct {
 	file     string
 	line     int
 	text     string // source text for display, with passwords removed
+	source   string // source text as written
+
+	mediaTypes map[string]string // by extension; only for nginx's types block
 
 	notes       []conversionNote
 	defaultNote conversionNote // reported if the directive is not converted and has no notes
@@ -75,8 +78,11 @@ var passwordPattern = regexp.MustCompile(`(^stats auth|password) +\S.*`)
 
 func newDirective(file string, line int, text string, words []string) *directive {
 	// Remove passwords, because the result may be world-readable.
-	text = passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...")
-	return &directive{name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line, text: node.Printable(text)}
+	shown := passwordPattern.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 ...")
+	return &directive{
+		name: strings.ToLower(words[0]), args: words[1:], file: node.Printable(file), line: line,
+		text: node.Printable(shown), source: text,
+	}
 }
 
 func (d *directive) addNote(kind RemarkKind, reason string) {
@@ -96,6 +102,17 @@ func (d *directive) arg(i int) string {
 		return rest[0]
 	}
 	return ""
+}
+
+// rawArg is like arg, but keeps quotes and backslashes.
+func (d *directive) rawArg(i int) (word string) {
+	rest := d.source
+	for range i + 2 {
+		text := strings.TrimLeft(rest, " \t\n")
+		_, rest, _ = scanWord(text, "", "")
+		word = text[:len(text)-len(rest)]
+	}
+	return word
 }
 
 // argsFrom returns the arguments starting at index i.

@@ -12,7 +12,7 @@ import (
 // through the web server.
 func (c *converter) convertResponseRules(top *directive) {
 	if !top.contains("error_page errordocument errorfile proxy_intercept_errors proxyerroroverride " +
-		"gzip compression *outputfilter*") {
+		"http-response/return gzip compression *outputfilter*") {
 		return
 	}
 	files := map[pageURL]string{}
@@ -27,7 +27,9 @@ func (c *converter) convertResponseRules(top *directive) {
 		case "apache":
 			c.convertApacheErrorPages(r, proxied)
 		case "haproxy":
-			c.convertHAProxyErrorPages(r, top)
+			if c.convertHAProxyErrorPages(r, top); proxied {
+				c.convertHAProxyInterception(r)
+			}
 		}
 		if proxied {
 			c.extendOutagePage(r)
@@ -66,15 +68,23 @@ func (r *rule) removeErrorPage(status string) {
 	})
 }
 
-// interceptErrors makes the rule's pages apply to members' responses too, if it has any.
-func (r *rule) interceptErrors(d *directive) {
+// interceptErrors makes the rule's pages apply to members' responses too. If only is not empty, it
+// selects the statuses.
+func (r *rule) interceptErrors(d *directive, only []string) {
 	d.setDefaultNote(NotNeeded, "no error page is converted for it")
+	var statuses []string
 	for _, e := range r.entries {
-		if strings.HasPrefix(e.key, "error_pages.4") {
-			d.addNote(Approximated, "only 5xx responses of members are replaced")
-		} else if strings.HasPrefix(e.key, "error_pages.5") {
-			r.set("intercept_errors", "true", d)
+		status, isPage := strings.CutPrefix(e.key, "error_pages.")
+		if isPage && (len(only) == 0 || slices.Contains(only, status)) {
+			statuses = append(statuses, status)
 		}
+	}
+	switch slices.Sort(statuses); {
+	case statuses == nil:
+	case len(only) == 0 && statuses[0] >= "500":
+		r.set("intercept_errors", "true", d)
+	default:
+		r.set("intercept_errors", formatList(statuses, tomlNumber), d)
 	}
 }
 
@@ -104,12 +114,7 @@ func (c *converter) extendOutagePage(r *rule) {
 }
 
 // errorPage returns the rule's page for a status, or nil.
-func (r *rule) errorPage(status string) *tableEntry {
-	if i := slices.IndexFunc(r.entries, func(e *tableEntry) bool { return e.key == "error_pages."+status }); i >= 0 {
-		return r.entries[i]
-	}
-	return nil
-}
+func (r *rule) errorPage(status string) *tableEntry { return r.find("error_pages." + status) }
 
 // pageURL is a URL path in an nginx server block. Its file is looked up once for all locations.
 type pageURL struct {
@@ -144,7 +149,7 @@ func convertNginxErrorPages(r *rule, proxied bool, files map[pageURL]string) {
 		}
 	}
 	if d := r.scope.findEffective("proxy_intercept_errors"); proxied && d.matches("*/on") {
-		r.interceptErrors(d)
+		r.interceptErrors(d, nil)
 	} else if d.matches("*/off") {
 		d.setDefaultNote(NotNeeded, "")
 	}
@@ -202,19 +207,23 @@ func nginxLocationFor(server *directive, uri string) *directive {
 
 func (c *converter) convertApacheErrorPages(r *rule, proxied bool) {
 	for _, d := range r.scope.findAll("errordocument") {
+		if !proxied && d.arg(0) != r.get("answer") {
+			continue
+		}
+		r.entries = slices.DeleteFunc(slices.Clone(r.entries), func(e *tableEntry) bool {
+			return e.key == "body" || e.key == "content_type" // of an earlier ErrorDocument
+		})
 		switch {
-		case !proxied && d.arg(0) != r.get("answer"):
 		case strings.EqualFold(d.arg(1), "default"):
 			r.removeErrorPage(d.arg(0))
 			d.setDefaultNote(NotNeeded, "")
+		case !proxied && r.convertErrorText(d):
 		default:
 			r.setErrorPage(d.arg(0), c.apacheFileFor(r.scope, d.arg(1)), d)
 		}
 	}
 	if d := r.scope.findEffective("proxyerroroverride"); proxied && d.matches("*/on") {
-		if r.interceptErrors(d); len(d.args) > 1 {
-			d.addNote(Approximated, "it applies to every 5xx status that has a page")
-		}
+		r.interceptErrors(d, d.argsFrom(1))
 	} else if d.matches("*/off") {
 		d.setDefaultNote(NotNeeded, "")
 	}
@@ -273,5 +282,28 @@ func (c *converter) convertHAProxyErrorPages(r *rule, top *directive) {
 func (c *converter) convertErrorFile(r *rule, d *directive) {
 	if r.setErrorPage(d.arg(0), c.absPath(d.arg(1)), d); d.notes == nil {
 		d.addNote(Approximated, "only the file's body and Content-Type are used")
+	}
+}
+
+// haproxyInterception matches the arguments of a rule that replaces the responses with one status.
+var haproxyInterception = regexp.MustCompile(
+	`^return status ([45]\d\d) (?:errorfile (\S+)|default-errorfiles) if \{ status (?:eq )?(\d+) \}$`)
+
+// convertHAProxyInterception converts each http-response return that keeps the member's status.
+func (c *converter) convertHAProxyInterception(r *rule) {
+	for _, d := range r.scope.findAll("http-response/return") {
+		m := haproxyInterception.FindStringSubmatch(strings.Join(d.args, " "))
+		if m == nil || m[1] != m[3] {
+			continue
+		}
+		if m[2] != "" {
+			r.setErrorPage(m[1], c.absPath(m[2]), d)
+		}
+		if r.errorPage(m[1]) == nil {
+			d.requireFailClosed(reasonPageNotAFile)
+			continue
+		}
+		r.addToList("intercept_errors", m[1], d)
+		d.addNote(Approximated, "only the file's body and Content-Type are used, also for the agent's own "+m[1])
 	}
 }

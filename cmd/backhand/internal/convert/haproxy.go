@@ -82,6 +82,7 @@ func convertHAProxy(c *converter, top *directive) {
 				verifyBind = d
 			}
 		}
+		h.convertQUICBinds(s, st)
 		if verifyBind != nil && slices.ContainsFunc(s.findAll("bind"), func(d *directive) bool { return d.argAfter("verify") != "required" }) {
 			verifyBind.addNote(Approximated, "a client certificate is required on all ports of this frontend")
 		}
@@ -127,6 +128,9 @@ func (h haproxyConverter) resolvePath(base, name string) string {
 
 func (h haproxyConverter) convertBind(s scope, st *site, d *directive) {
 	for address := range strings.SplitSeq(d.arg(0), ",") {
+		if quicPrefix.MatchString(address) {
+			continue // see convertQUICBinds
+		}
 		at, ok := parseListenAddress(address)
 		if !ok {
 			d.addNote(NotConverted, reasonInvalidAddress)
@@ -136,7 +140,7 @@ func (h haproxyConverter) convertBind(s scope, st *site, d *directive) {
 		st.addresses = append(st.addresses, siteAddress{addr: at, source: d})
 		for i := 1; i < len(d.args); i++ {
 			switch d.args[i] {
-			case "ssl", "v4v6", "v6only", "tfo", "no-sslv3", "no-tlsv10", "no-tlsv11":
+			case "ssl", "v4v6", "v6only", "tfo", "no-sslv3", "no-tlsv10", "no-tlsv11", "strict-sni", "no-strict-sni":
 			case "alpn", "name", "verify", "ssl-min-ver":
 				i++
 			case "crl-file":
@@ -162,12 +166,36 @@ func (h haproxyConverter) convertBind(s scope, st *site, d *directive) {
 		}
 		if slices.Contains(d.args, "ssl") {
 			h.ensureCertificate(t, d)
-			if all := h.global.findEffective("ssl-default-bind-options"); cmp.Or(d.argAfter("ssl-min-ver"), all.argAfter("ssl-min-ver")) == "TLSv1.3" {
+			all := h.global.findEffective("ssl-default-bind-options")
+			if cmp.Or(d.argAfter("ssl-min-ver"), all.argAfter("ssl-min-ver")) == "TLSv1.3" {
 				t.set("min_tls", `"1.3"`, d, all)
+			}
+			if slices.Contains(d.args, "strict-sni") {
+				t.set("strict_sni", "true", d)
+			} else if slices.Contains(all.argsFrom(0), "strict-sni") && !slices.Contains(d.args, "no-strict-sni") {
+				t.set("strict_sni", "true", all)
 			}
 		}
 		if maxconn := h.global.with(s...).findEffective("maxconn"); maxconn != nil {
 			t.set("connections", tomlNumber(maxconn.arg(0)), maxconn)
+		}
+	}
+}
+
+var quicPrefix = regexp.MustCompile(`^quic[46]@`)
+
+// convertQUICBinds enables HTTP/3 on the TCP listeners of a frontend, whose TLS settings apply.
+func (h haproxyConverter) convertQUICBinds(s scope, st *site) {
+	for _, d := range s.findAll("bind") {
+		for address := range strings.SplitSeq(d.arg(0), ",") {
+			if !quicPrefix.MatchString(address) {
+				continue
+			}
+			if at, ok := parseListenAddress(quicPrefix.ReplaceAllString(address, "")); ok {
+				h.enableHTTP3(st, at, d)
+			} else {
+				d.addNote(NotConverted, reasonInvalidAddress)
+			}
 		}
 	}
 }

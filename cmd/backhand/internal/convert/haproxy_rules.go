@@ -163,7 +163,8 @@ func (h haproxyConverter) directResponseRules(s scope, m match) (rules []*rule) 
 				r.set("answer", "200")
 			case refuses || verb == "return":
 				status := cmp.Or(action.argAfter("deny_status"), action.argAfter("status"), map[bool]string{true: "403", false: "200"}[refuses])
-				if r.set("answer", tomlNumber(status)); len(words) > 3 || verb != "deny" && verb != "return" {
+				r.set("answer", tomlNumber(status))
+				if verb != "deny" && verb != "return" || !convertHAProxyReply(r, d, len(words)) {
 					d.addNote(Approximated, "the agent only responds with status "+status)
 				}
 			case verb == "redirect":

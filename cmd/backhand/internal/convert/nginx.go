@@ -3,6 +3,7 @@ package convert
 import (
 	"cmp"
 	"net/http"
+	"net/netip"
 	"path"
 	"regexp"
 	"slices"
@@ -24,7 +25,7 @@ const (
 		"server_tokens http2 proxy_http_version proxy_buffer* proxy_busy_* proxy_request_buffering proxy_redirect/off proxy_redirect/default *_temp_* " +
 		"client_*_buffer_size keepalive keepalive_requests zone ssl_session_* ssl_prefer_server_ciphers ssl_dhparam ssl_protocols real_ip_recursive " +
 		"real_ip_header/x-forwarded-for limit_req_status/429 auth_basic/off auth_request/off satisfy/all ssl_verify_client/off " +
-		"gzip/off expires/off charset/off ssi/off"
+		"ssl_reject_handshake/off http3 gzip/off expires/off charset/off ssi/off"
 )
 
 func nginxCanDeny(d *directive) bool {
@@ -40,6 +41,8 @@ type nginxConverter struct {
 	httpBlock *directive
 	site      *site
 	locations []*rule // the rules of all locations, once they are converted
+
+	defaultServers map[netip.AddrPort]*directive
 }
 
 func convertNginx(c *converter, top *directive) {
@@ -59,8 +62,9 @@ func convertNginx(c *converter, top *directive) {
 	for _, d := range all.findAll("map/$http_upgrade") {
 		d.setDefaultNote(NotNeeded, "WebSocket is proxied automatically")
 	}
+	defaults := nginxDefaultServers(all.findAll("server"))
 	for _, server := range all.findAll("server") {
-		n, s := nginxConverter{converter: c, httpBlock: all, site: &site{}}, scope{all, server}
+		n, s := nginxConverter{converter: c, httpBlock: all, site: &site{}, defaultServers: defaults}, scope{all, server}
 		server.isContainer = true
 		n.convertServerNames(server)
 		n.convertListen(s)
@@ -74,6 +78,7 @@ func convertNginx(c *converter, top *directive) {
 		n.convertVerifyClient(s)
 		c.sites = append(c.sites, n.site)
 	}
+	c.finishNginxListeners()
 	for _, d := range all.findAll("upstream") {
 		if name := d.arg(0); c.farms[localFarmKey] != nil && cmp.Or(c.farms["http "+name], c.farms["https "+name], c.farms["h2c "+name]) == nil {
 			d.setDefaultNote(LeftToWebServer, "")
@@ -118,12 +123,16 @@ func (n nginxConverter) convertListen(s scope) {
 	if all == nil {
 		all = []*directive{{args: []string{"80"}}}
 	}
+	var quic []siteAddress
 	for _, d := range all {
 		at, ok := parseListenAddress(d.arg(0))
-		if !ok || slices.Contains(d.args, "quic") {
-			if d.addNote(NotConverted, reasonInvalidAddress+" (TCP only)"); !ok {
-				n.site.addHostNameAddress(at, d)
-			}
+		if !ok {
+			d.addNote(NotConverted, reasonInvalidAddress+" (TCP only)")
+			n.site.addHostNameAddress(at, d)
+			continue
+		}
+		if slices.Contains(d.args, "quic") {
+			quic = append(quic, siteAddress{addr: at, source: d})
 			continue
 		}
 		t, b := n.getOrAddListener(at, d), siteAddress{addr: at, source: d}
@@ -143,10 +152,18 @@ func (n nginxConverter) convertListen(s scope) {
 				d.addNote(NotConverted, reasonUnsupportedOption(option))
 			}
 		}
-		if on := s.findEffective("ssl/on"); slices.Contains(d.args, "ssl") || on != nil || t.get("certificates") != "" {
+		if on := s.findEffective("ssl/on"); slices.Contains(d.args, "ssl") || on != nil || t.usesTLS() {
+			n.convertRejectHandshake(s, t, at)
 			n.convertTLS(s, t, cmp.Or(on, d))
 		}
 		n.site.addresses = append(n.site.addresses, b)
+	}
+	for _, b := range quic {
+		if s.findEffective("http3").matches("*/off") {
+			b.source.addNote(NotNeeded, "http3 is off")
+		} else {
+			n.enableHTTP3(n.site, b.addr, b.source)
+		}
 	}
 }
 
@@ -155,7 +172,9 @@ func (n nginxConverter) convertTLS(s scope, t *table, on *directive) {
 	for i := range min(len(certs), len(keys)) {
 		n.addCertificate(t, certs[i].arg(0), keys[i].arg(0), certs[i], keys[i], on)
 	}
-	n.ensureCertificate(t, on)
+	if t.get("strict_sni") == "" { // see finishNginxListeners
+		n.ensureCertificate(t, on)
+	}
 	d := s.findEffective("ssl_protocols")
 	setMinTLSVersion(t, d, slices.Contains(d.argsFrom(0), "TLSv1") || slices.Contains(d.argsFrom(0), "TLSv1.1"), slices.Contains(d.argsFrom(0), "TLSv1.2"))
 	if d := s.findEffective("ssl_client_certificate"); d != nil {

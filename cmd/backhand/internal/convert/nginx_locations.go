@@ -208,7 +208,7 @@ func (n nginxConverter) returnRules(s scope, r *rule, d *directive) []*rule {
 		d.addNote(Approximated, "the response is 403")
 	default:
 		if r.set("answer", status, d); target != "" {
-			d.addNote(Approximated, "the text is not sent: put it in a file, and set error_pages")
+			n.convertReturnText(s, r, d)
 		}
 	}
 	return []*rule{r}
@@ -412,7 +412,9 @@ func (n nginxConverter) convertAddHeader(s scope, r *rule) {
 			continue
 		}
 		value, known := n.translateVariables(d.arg(1))
-		r.editHeader(responseHeadersKey, d.arg(0), value, r.get(responseHeadersKey+"."+tomlString(d.arg(0))) == "", known && !strings.Contains(value, "$"), d)
+		replaces := r.get(responseHeadersKey+"."+tomlString(d.arg(0))) != "" ||
+			r.get("body") != "" && d.matches("*/content-type") // nginx sends both, and clients use the last
+		r.editHeader(responseHeadersKey, d.arg(0), value, !replaces, known && !strings.Contains(value, "$"), d)
 	}
 }
 

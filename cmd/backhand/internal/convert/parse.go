@@ -127,6 +127,9 @@ func parseNginx(file, text string) ([]*directive, error) {
 			for depth := 1; foreign && depth > 0 && rest != ""; rest = rest[1:] {
 				depth += strings.Count(rest[:1], "{") - strings.Count(rest[:1], "}")
 			}
+			if foreign && d.name == "types" {
+				d.mediaTypes = parseMediaTypes(text[1 : len(text)-len(rest)])
+			}
 			if err := open.add(d, ch == '{' && !foreign); err != nil {
 				return nil, err
 			}

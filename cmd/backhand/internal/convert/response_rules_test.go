@@ -8,8 +8,7 @@ import (
 
 func TestErrorPagesAndCompression(t *testing.T) {
 	const pass = " location / { proxy_pass http://10.0.0.1; }"
-	// In want, ... stands for anything.
-	for _, c := range []struct{ text, want, unwanted string }{
+	checkConversions(t, []conversionCase{
 		{
 			server("gzip on; gzip_types text/css; gzip_min_length 256; gzip_vary on;" + pass),
 			`compress = ["gzip"]...compress_types = ["text/css", "text/html"]...compress_min_size = "256B"`, "NOT CONVERTED",
@@ -52,7 +51,30 @@ func TestErrorPagesAndCompression(t *testing.T) {
 			"error_pages.502", "error_pages.503",
 		},
 		{passed("ErrorDocument 503 \"Sorry\""), "NOT CONVERTED...must be a static file", "error_pages.503"},
-	} {
+		{
+			server("error_page 502 404 /e/a; proxy_intercept_errors on; location /e/ { root /www; }" + pass),
+			"intercept_errors = [404, 502]", "DIFFERENCE",
+		},
+		{
+			"DocumentRoot /www\nProxyPass /e/ !\n" + passed("ErrorDocument 404 /e/a\nErrorDocument 500 /e/a\nProxyErrorOverride On 403 500"),
+			"intercept_errors = [500]", "NOT CONVERTED",
+		},
+		{
+			frontend("errorfile 404 /a\nhttp-response return status 404 default-errorfiles if { status 404 }"),
+			"intercept_errors = [404]", "CLOSED",
+		},
+		{frontend("http-response return status 404 default-errorfiles if { status 404 }"), "CLOSED", "intercept_errors ="},
+		{frontend("http-response return status 404 errorfile /a if { status 403 }"), "CLOSED", "intercept_errors ="},
+	})
+}
+
+// conversionCase is a source with a text that its result must have, in which ... stands for
+// anything, and a text that it must lack.
+type conversionCase struct{ text, want, unwanted string }
+
+func checkConversions(t *testing.T, cases []conversionCase) {
+	t.Helper()
+	for _, c := range cases {
 		r, err := alone("f", c.text)
 		if err != nil {
 			t.Errorf("%s: %v", c.text, err)

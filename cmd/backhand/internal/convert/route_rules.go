@@ -155,7 +155,7 @@ func (m match) pathLength() int { return len(strings.TrimRight(m.path, "/")) }
 func (r *rule) outranks(earlier *rule) bool {
 	conditionalDeny, earlierConditionalDeny := r.returnsErrorStatus() && r.condition != "", earlier.returnsErrorStatus() && earlier.condition != ""
 	switch {
-	case r.returnsErrorStatus() && r.get("answer") == earlier.get("answer"):
+	case r.returnsErrorStatus() && r.fixedResponse() == earlier.fixedResponse():
 		// The order does not matter.
 		return false
 	case conditionalDeny != earlierConditionalDeny:

@@ -6,7 +6,7 @@ import "slices"
 // with all of them. Rules are identified by their position.
 type ruleIndex struct {
 	matches   map[[2]string]bool // by path and condition
-	responses map[[3]string]int  // the first rule with a path, condition and status
+	responses map[[3]string]int  // the first rule with a path, condition and response
 	groups    map[rankKey]*rankGroup
 	// The groups whose prefix equals a string, and those whose prefix is longer and begins with it.
 	at, below map[string][]*rankGroup
@@ -33,9 +33,9 @@ func newRuleIndex() *ruleIndex {
 func (ix *ruleIndex) add(position int, r, route *rule) {
 	ix.matches[[2]string{r.path, r.condition}] = true
 	// covers excludes repeats.
-	ix.responses[[3]string{r.path, r.condition, r.get("answer")}] = position
+	ix.responses[[3]string{r.path, r.condition, r.fixedResponse()}] = position
 	prefix := r.prefix()
-	key := rankKey{prefix, route.path, route.get("answer"), route.condition != ""}
+	key := rankKey{prefix, route.path, route.fixedResponse(), route.condition != ""}
 	g := ix.groups[key]
 	if g == nil {
 		g = &rankGroup{route: route}
@@ -59,9 +59,9 @@ func (ix *ruleIndex) covers(m match) bool {
 }
 
 // hasResponseBefore reports whether a rule before position has this path, and the condition and
-// status of r.
+// response of r.
 func (ix *ruleIndex) hasResponseBefore(position int, path string, r *rule) bool {
-	first, found := ix.responses[[3]string{path, r.condition, r.get("answer")}]
+	first, found := ix.responses[[3]string{path, r.condition, r.fixedResponse()}]
 	return found && first < position
 }
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"backhand/gossip/node"
 )
@@ -44,9 +45,17 @@ func (c *converter) getOrAddTable(header string) *table {
 	return c.addTable(header)
 }
 
-func (t *table) get(key string) string {
+// find returns the first entry with the key, or nil.
+func (t *table) find(key string) *tableEntry {
 	if i := slices.IndexFunc(t.entries, func(e *tableEntry) bool { return e.key == key }); i >= 0 {
-		return t.entries[i].value
+		return t.entries[i]
+	}
+	return nil
+}
+
+func (t *table) get(key string) string {
+	if e := t.find(key); e != nil {
+		return e.value
 	}
 	return ""
 }
@@ -169,6 +178,25 @@ func tomlString(s string) string {
 		return "'" + s + "'"
 	}
 	return `"` + tomlEscaper.Replace(s) + `"`
+}
+
+// tomlText is like tomlString, but keeps every character of s, which must be valid UTF-8.
+func tomlText(s string) string {
+	if node.Printable(s) == s && !strings.ContainsFunc(s, unicode.IsControl) {
+		return tomlString(s)
+	}
+	var b strings.Builder
+	for _, ch := range tomlEscaper.Replace(strings.ReplaceAll(s, "${", "$${")) {
+		switch {
+		case ch == '\n':
+			b.WriteString(`\n`)
+		case unicode.IsPrint(ch):
+			b.WriteRune(ch)
+		default:
+			fmt.Fprintf(&b, `\U%08X`, ch)
+		}
+	}
+	return `"` + b.String() + `"`
 }
 
 func formatList[T any](all []T, text func(T) string) string {

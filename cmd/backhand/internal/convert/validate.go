@@ -12,7 +12,9 @@ import (
 )
 
 // hostDependentSettings need files on the target host, so only 'backhand check' validates them.
-var hostDependentSettings = []string{"certificates", "min_tls", "client_ca", "client_cert", "users", "ca"}
+var hostDependentSettings = []string{
+	"certificates", "min_tls", "strict_sni", "http3", "client_ca", "client_cert", "users", "ca",
+}
 
 // validationEnv simulates a host that can bind any address and has no files.
 var validationEnv = config.Env{

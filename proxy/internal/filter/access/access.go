@@ -7,29 +7,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
-	"strconv"
 	"strings"
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/netset"
 )
-
-// Answer responds with a fixed status.
-type Answer int
-
-func (a Answer) Admit(*filter.Request) error {
-	return failure.New(failure.RouteResponse, failure.RouteStatus(a))
-}
-
-func (a Answer) Explain(e *filter.Explanation) {
-	if e.Rule.Access { // otherwise it is the route's own response
-		e.Add(a.Identity())
-	}
-}
-
-func (a Answer) Identity() string { return strconv.Itoa(int(a)) }
-func (Answer) Outline() string    { return "true" }
 
 // Networks describes the list of an allow or deny rule. Its addresses are in filter.Site.
 type Networks struct {

@@ -14,8 +14,16 @@ import (
 // Pages maps keys such as "503" and "5xx" to pages. A nil page selects the built-in text.
 type Pages map[string]*errorpage.Page
 
-// Intercept says whether members' 5xx responses get pages too.
-type Intercept bool
+// Intercept lists the statuses, such as "404" and "5xx", for which members' responses get pages.
+type Intercept []string
+
+func (i Intercept) includes(status int) bool {
+	if len(i) == 0 {
+		return false
+	}
+	keys := errorpage.Keys(status)
+	return slices.Contains(i, keys[0]) || slices.Contains(i, keys[1])
+}
 
 // find returns the page for a status, with its key, from the first rule that has a key for it.
 func find(r *filter.Request, status int) (page *errorpage.Page, key string, from *filter.Rule) {
@@ -32,8 +40,7 @@ func find(r *filter.Request, status int) (page *errorpage.Page, key string, from
 
 // FindPage returns no page to gRPC clients, because they would show its text as the error message.
 func (Pages) FindPage(r *filter.Request, status int, byAgent bool) (page *errorpage.Page) {
-	intercepts := status >= 500 && bool(filter.Find[Intercept](r))
-	if status >= 400 && (byAgent || intercepts) && !headers.IsGRPC(&r.Head.Section) {
+	if status >= 400 && (byAgent || filter.Find[Intercept](r).includes(status)) && !headers.IsGRPC(&r.Head.Section) {
 		page, _, _ = find(r, status)
 	}
 	return page
@@ -57,7 +64,13 @@ func (p Pages) Explain(e *filter.Explanation) {
 }
 
 func (i Intercept) Explain(e *filter.Explanation) {
-	if e.ToMember {
-		e.Add(strconv.FormatBool(bool(i)))
+	switch {
+	case !e.ToMember:
+	case len(i) == 0:
+		e.Add("false")
+	case len(i) == 1 && i[0] == "5xx":
+		e.Add("true")
+	default:
+		e.Add(strings.Join(i, " "))
 	}
 }

@@ -1,0 +1,116 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+)
+
+const matrixServer = `{"m.server": "{host}:443"}` + "\n"
+
+func siteWithBodies(l *lab) *Site {
+	responses := pagesOf(l.t, "site", "4xx")
+	responses.Compress, responses.CompressMinSize = []string{"gzip"}, 1
+	return &Site{Responses: responses, Routes: l.routes(
+		Route{Farm: "web", Chain: l.chain()},
+		Route{Path: "/matrix", Answer: 200, Rules: Rules{
+			Body: matrixServer, ContentType: "application/json",
+			ResponseFields: []Field{{Name: "Access-Control-Allow-Origin", Value: "*"}},
+		}},
+		Route{Path: "/retyped", Answer: 200, Rules: Rules{
+			Body: "a", ResponseFields: []Field{{Name: "Content-Type", Value: "text/css"}},
+		}},
+		Route{Path: "/gone", Answer: 410, Rules: Rules{Body: "gone"}},
+		Route{Path: "/empty", Answer: 404, Rules: Rules{ContentType: "text/plain"}},
+		Route{Path: "/private", Answer: 200, Rules: Rules{Body: "secret", Allow: []netip.Prefix{}}},
+		Route{Path: "/closed", Answer: 403, Rules: Rules{Body: "closed"}},
+		Route{Path: "/closed/inner", Answer: 200, Rules: Rules{Body: "secret", Inherit: InheritAccess}},
+	)}
+}
+
+func TestAnswerBody(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.agent("front", frontAddr, siteWithBodies(l))
+		const plain = "text/plain; charset=utf-8"
+		for _, tc := range []struct {
+			request                   string
+			status                    int
+			body, contentType, header string
+		}{
+			{request("GET", "/matrix"), 200, matrixServer, "application/json", "Access-Control-Allow-Origin: *"},
+			{request("HEAD", "/matrix"), 200, "", "application/json", fmt.Sprint("Content-Length: ", len(matrixServer))},
+			{request("GET", "/matrix", "Accept-Encoding: gzip"), 200, matrixServer, "application/json", "Content-Encoding: "},
+			{request("GET", "/matrix", "Range: bytes=0-1"), 200, matrixServer, "application/json", "Cache-Control: "},
+			{request("GET", "/retyped"), 200, "a", "text/css", ""},
+			{request("GET", "/gone"), 410, "gone", plain, ""},
+			{request("GET", "/empty"), 404, "", "text/plain", "Content-Length: 0"},
+			{request("GET", "/private"), 403, "site 4xx", "text/html; charset=utf-8", ""},
+			{request("GET", "/closed/inner"), 403, "closed", plain, ""},
+		} {
+			r := l.send(tc.request)
+			name, value, _ := strings.Cut(tc.header, ": ")
+			if r.StatusCode != tc.status || r.body != tc.body || r.Header.Get(name) != value ||
+				strings.Join(r.Header["Content-Type"], ",") != tc.contentType {
+				t.Errorf("%q: got %d %q with %v", tc.request, r.StatusCode, r.body, r.Header)
+			}
+			if o := l.outcome(); o.Bytes != int64(len(r.body)) {
+				t.Errorf("%q: logged with %d bytes", tc.request, o.Bytes)
+			}
+		}
+		res, err := (&http.Client{Transport: l.h2()}).Get("http://example.com/matrix")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		if body, err := io.ReadAll(res.Body); string(body) != matrixServer || err != nil ||
+			res.Header.Get("Content-Type") != "application/json" {
+			t.Errorf("over HTTP/2: got %q with %v, %v", body, res.Header, err)
+		}
+	})
+}
+
+func TestExplainShowsAnswerBody(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		h := l.agent("front", frontAddr, siteWithBodies(l))
+		for target, want := range map[string]string{
+			"/matrix":       "{body 27 bytes of application/json route /matrix}",
+			"/closed/inner": "{body 6 bytes of text/plain; charset=utf-8 route /closed}",
+		} {
+			got := fmt.Sprint(h.Explain(Question{Host: "a", Target: target}).Rules)
+			if !strings.Contains(got, want) || strings.Count(got, "{body") != 1 {
+				t.Errorf("%s: got %s, want only %s", target, got, want)
+			}
+		}
+	})
+}
+
+func TestInvalidAnswerBodyIsRejected(t *testing.T) {
+	for _, r := range []Route{
+		{Rules: Rules{Body: "a"}},
+		{Answer: 204, Rules: Rules{Body: "a"}},
+		{Answer: 304, Rules: Rules{Body: "a"}},
+		{Answer: 302, Redirect: "/b", Rules: Rules{Body: "a"}},
+		{Answer: 200, Rules: Rules{ContentType: "a/b\r\nC: d"}},
+	} {
+		if _, err := NewRoutes([]Route{r}); err == nil {
+			t.Errorf("%+v is accepted", r)
+		}
+	}
+}
+
+// Released agents compare the access digest, and know no body.
+func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		digest := func(body string) uint16 {
+			return (&Site{Listeners: []Listener{{}}, Routes: l.routes(
+				Route{Farm: "web", Chain: l.chain()}, Route{Path: "/a", Answer: 403, Rules: Rules{Body: body}},
+			)}).AccessDigests()["web"]
+		}
+		if with, without := digest("no"), digest(""); with != without || with == 0 {
+			t.Errorf("the digest is %d with a body and %d without", with, without)
+		}
+	})
+}
