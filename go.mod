@@ -17,9 +17,11 @@ require (
 	github.com/hashicorp/memberlist v0.7.0 // who is there, where no multicast reaches: membership and failure detection of gossip/memberlist
 	github.com/klauspost/compress v1.20.1 // gzip and zstd for responses
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: Let's Encrypt's own authority for them
+	github.com/libdns/cloudflare v0.2.2 // DNS-01 challenges through Cloudflare's API
+	github.com/libdns/libdns v1.1.0 // the record types of that library
 	github.com/mdlayher/packet v1.2.0 // shared addresses: sockets for ARP and neighbour discovery
 	github.com/mholt/acmez/v3 v3.1.7 // the protocol by which certificates are ordered, with advice on renewals
-	github.com/miekg/dns v1.1.73 // reads resolv.conf; tests: the name server that pebble asks
+	github.com/miekg/dns v1.1.73 // reads resolv.conf; lookups and RFC 2136 updates for DNS-01 challenges
 	github.com/pires/go-proxyproto v0.15.0 // headers of the PROXY protocol
 	github.com/prometheus/client_golang v1.25.0 // metrics; only package status imports it
 	github.com/prometheus/client_model v0.6.3 // status: metrics without those of each member
@@ -35,7 +37,7 @@ require (
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: span contexts and tracestate
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // binary search in the networks of allow and deny
 	golang.org/x/crypto v0.59.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
-	golang.org/x/net v0.63.0 // ipv4: groups, interfaces and TTL of multicast
+	golang.org/x/net v0.63.0 // ipv4: groups, interfaces and TTL of multicast; publicsuffix: registered domains
 	golang.org/x/sys v0.50.0 // socket options, namespaces in tests, the width of a terminal
 	golang.org/x/text v0.44.0 // the width of East Asian characters in terminal tables
 	google.golang.org/grpc v1.85.0 // tests: calls of gRPC through the proxy

@@ -11,6 +11,7 @@ import (
 	"backhand/agent/internal/acme"
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 	"backhand/status"
@@ -84,10 +85,30 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 	return component.Change{Commit: func(*component.Group) {
 		c.manager.Configure(acme.Settings{
 			Names: x.Names, Directory: x.Directory, Email: x.Email, Roots: x.Roots, Secret: x.Secret, ServeOnly: !c.agent.ordersCertificates(cfg),
-			EABKeyID: x.EABKeyID, EABKey: x.EABKey, Files: files,
+			EABKeyID: x.EABKeyID, EABKey: x.EABKey, Files: files, Profile: x.Profile,
+			DNSNames: x.DNS.Names, Covered: x.DNS.Covered, Solver: newDNSSolver(x.DNS),
 			Node: cfg.Node.Name, DiscoveryDelay: max(3*time.Second, 3*cfg.Gossip.Interval),
 		})
 	}}, nil
+}
+
+// newDNSSolver returns nil if this host has no DNS credentials.
+func newDNSSolver(d config.ACMEDNS) *dns01.Solver {
+	s := &dns01.Solver{
+		Timeout: d.Timeout, Resolvers: d.Resolvers,
+		PropagationTimeout: d.PropagationTimeout, PropagationDelay: d.PropagationDelay,
+	}
+	switch d.Provider {
+	case "rfc2136":
+		s.Provider = dns01.NewRFC2136(d.Server, d.KeyName, d.KeyAlgorithm, d.Key)
+	case "cloudflare":
+		s.Provider = dns01.NewCloudflare(d.Key)
+	case "hook":
+		s.Provider = dns01.NewHook(d.Hook)
+	default:
+		return nil
+	}
+	return s
 }
 
 func (c *acmeComponent) Run(ctx context.Context) { c.manager.Run(ctx) }
@@ -129,6 +150,10 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	}
 	switch {
 	case !c.agent.ordersCertificates(cfg) || c.manager.SharingEnabled() && c.agent.channel.Enabled() || len(c.acmePeers()) == 0:
+	case cfg.ACME.Secret == nil && len(cfg.ACME.DNS.Names) == len(cfg.ACME.Names):
+		problems = append(problems, newFinding(findingCertificate, "each load balancer orders its own "+
+			"certificates, which Let's Encrypt allows for at most 5",
+			"give all load balancers the same acme.secret"))
 	case cfg.ACME.Secret == nil:
 		problems = append(problems, newFinding(findingCertificate, "other load balancers also order "+
 			"certificates, and an order fails if the CA's challenge reaches one of them",

@@ -83,7 +83,8 @@ var arrows = map[string]string{
 
 	"agent/internal/bans":      "",
 	"agent/internal/channel":   "gossip/node",
-	"agent/internal/acme":      "agent/internal/channel agent/internal/component gossip/node status",
+	"agent/internal/acme":      "agent/internal/channel agent/internal/component agent/internal/dns01 gossip/node status",
+	"agent/internal/dns01":     "agent/internal/component",
 	"agent/internal/dnscache":  "agent/internal/component",
 	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
 	"agent/internal/replica":   "gossip/node",
@@ -112,7 +113,7 @@ var arrows = map[string]string{
 
 	"agent/config": "agent/config/internal/document candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
+		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
 		"agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
@@ -145,6 +146,7 @@ var testArrows = map[string]string{
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",
+	"agent/internal/dns01/dnstest":           "",
 	"agent/internal/certtest":                "",
 	"agent/internal/component/componenttest": "agent/config agent/internal/certtest agent/internal/component",
 	"agent/agenttest":                        "gossip/gossiptest/lab",

@@ -32,8 +32,12 @@ type ACME struct {
 	EABKey   Secret
 	// Idle suspends ordering because the secret or CA file cannot be read yet; see [Lenient].
 	Idle bool
-	// Names are the route hosts that need a certificate, in configuration order.
+	// Names are the route hosts and wildcards that need a certificate, in configuration order.
 	Names []string
+	// Profile is the CA's name for a kind of certificate. Default: the CA chooses.
+	Profile string
+	// DNS configures the DNS-01 challenge. Default: it is not used.
+	DNS ACMEDNS
 }
 
 // Secret is a byte string that is redacted when formatted.
@@ -90,6 +94,8 @@ func (p *parser) readACME(s *section) {
 		a.Roots = p.readCAFile(s, "ca", file)
 	}
 	a.EABKeyID, _ = s.String("eab_key_id", `"kid-1"`)
+	a.Profile, _ = s.String("profile", `"shortlived"`)
+	dns := p.readACMEDNS(s.Section("dns"))
 	s.Get("secret")
 	s.Get("eab_key_file")
 	s.ReportUnknownKeys()
@@ -109,7 +115,8 @@ func (p *parser) readACME(s *section) {
 	default:
 		p.readACMESecret(s)
 		p.readEABKey(s)
-		p.collectACMEHosts(p.listeners[i])
+		p.readDNSProvider(dns.section, s.Has("secret"))
+		p.collectACMEHosts(p.listeners[i], dns)
 		p.warnACME(s)
 	}
 }
@@ -181,23 +188,34 @@ func (p *parser) readEABKey(s *section) {
 }
 
 // collectACMEHosts collects the route hosts for which an "auto" listener has no certificate file.
-func (p *parser) collectACMEHosts(first listener) {
+func (p *parser) collectACMEHosts(first listener, dns dnsTable) {
 	a, seen := &p.cfg.ACME, map[string]bool{}
 	for i, r := range p.cfg.Route {
 		for _, host := range r.Host {
-			host = strings.TrimSuffix(strings.ToLower(host), ".")
+			host = normalizeDNSName(host)
 			if seen[host] || !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.needsAutoCertificate(r, host) }) {
 				continue
 			}
-			if seen[host] = true; isOrderableHost(host) {
+			seen[host] = true
+			switch line := p.routeTables[i].LineOf("host"); {
+			case isOrderableHost(host):
 				a.Names = append(a.Names, host)
-				continue
+			case !isOrderableWildcard(host):
+				p.Odd(line, "route.host %q gets no automatic certificate, because that requires a "+
+					"fully qualified name: add a certificate file for it to listen.certificates", host)
+			case !dns.validates(host):
+				p.Odd(line, "route.host %q gets no automatic certificate, because a wildcard needs "+
+					"the DNS-01 challenge: add it to wildcards in [acme.dns], list each name, or "+
+					"add a certificate file for it to listen.certificates", host)
+			default:
+				a.Names = append(a.Names, host)
+				p.Odd(line, "route.host %q matches names of any depth, but its certificate covers "+
+					"only one label: if clients use names such as a.b%s, add \"*.b%[2]s\" to "+
+					"acme.dns.wildcards", host, host[1:])
 			}
-			p.Odd(p.routeTables[i].LineOf("host"), "route.host %q gets no automatic certificate, "+
-				"because that requires a fully qualified name without wildcards: "+
-				"list each name, or add a certificate file for it to listen.certificates", host)
 		}
 	}
+	p.applyWildcards(dns)
 	switch line := first.section.LineOf("certificates"); {
 	case len(a.Names) > maxCertificates:
 		p.Wrong(line,
@@ -206,6 +224,30 @@ func (p *parser) collectACMEHosts(first listener) {
 	case len(a.Names) == 0 && first.section.IsEmptyList("certificates"):
 		p.Wrong(line, `listen.certificates is "auto", but no route has a host to order a `+
 			`certificate for: set host = ["www.example.com"] in a [[route]]`)
+	}
+}
+
+// applyWildcards adds the configured wildcards to the names to order, removes the hosts that a
+// wildcard covers, and selects the names to validate through DNS.
+func (p *parser) applyWildcards(dns dnsTable) {
+	a := &p.cfg.ACME
+	for _, name := range dns.wildcards {
+		needed := func(l listener) bool { return l.needsAutoCertificate(Route{}, name) }
+		if !slices.Contains(a.Names, name) && slices.ContainsFunc(p.listeners, needed) {
+			a.Names = append(a.Names, name)
+		}
+	}
+	all, listed := a.Names, map[string]bool{}
+	for _, name := range all {
+		listed[name] = true
+	}
+	a.Names = nil
+	for _, name := range all {
+		if w := wildcardFor(name); w != name && listed[w] {
+			a.DNS.Covered = append(a.DNS.Covered, name)
+		} else if a.Names = append(a.Names, name); dns.validates(name) {
+			a.DNS.Names = append(a.DNS.Names, name)
+		}
 	}
 }
 
@@ -222,7 +264,10 @@ func isOrderableHost(host string) bool {
 }
 
 func (p *parser) warnACME(s *section) {
-	if !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.port == 80 }) {
+	p.warnWeeklyLimit(s)
+	a := &p.cfg.ACME
+	onlyDNS := len(a.DNS.Names) > 0 && len(a.DNS.Names) == len(a.Names)
+	if !onlyDNS && !slices.ContainsFunc(p.listeners, func(l listener) bool { return l.port == 80 }) {
 		p.Odd(s.Line(), "the CA validates hosts on port 80, but no [[listen]] uses that port: "+
 			`add [[listen]] address = ":80", unless port 80 is forwarded to another listener`)
 	}

@@ -113,6 +113,8 @@ var securityFiles = map[string]securityFile{
 	"listen.client_ca":  {consequence: "routes with client_cert reject all clients of that listener", idKey: "address"},
 	"acme.ca":           {consequence: "no certificates are ordered"},
 	"acme.eab_key_file": {consequence: "no account can be registered at the CA"},
+	"acme.dns.key_file": {consequence: "this host orders no certificates through DNS"},
+	"acme.dns.hook":     {consequence: "this host orders no certificates through DNS"},
 }
 
 // reportUnreadable records an unreadable secret or CA file. For a setting that is not in

@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	protocol "github.com/mholt/acmez/v3/acme"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/dns01"
 )
 
 // certAuthority is the interface to a CA.
@@ -37,6 +39,7 @@ type orderRequest struct {
 	replaces *x509.Certificate  // nil for the first certificate
 	resume   *placedOrder       // the order to continue; nil to place one
 	onPlaced func(*placedOrder) // called when the CA has accepted a new order
+	dns      *dnsChallenge      // nil to use the http-01 challenge
 }
 
 // placedOrder is an order that the CA has accepted, with everything needed to complete it.
@@ -127,7 +130,10 @@ func (c caClient) order(ctx context.Context, req orderRequest) (string, *orderFa
 	v, api := c.newSession()
 	defer v.CloseIdleConnections()
 	account, err := c.findAccount(ctx, api)
-	s := &orderSession{api: api, transport: v, account: account, name: req.name, placed: req.resume, resumed: req.resume != nil}
+	s := &orderSession{
+		api: api, transport: v, account: account, name: req.name, profile: c.s.Profile, dns: req.dns,
+		placed: req.resume, resumed: req.resume != nil,
+	}
 	if s.resumed {
 		s.fate = orderOpen
 	}
@@ -140,6 +146,10 @@ func (c caClient) order(ctx context.Context, req orderRequest) (string, *orderFa
 	if err != nil {
 		f := v.describeFailure(err, req.name)
 		f.fate = s.fate
+		if p, _ := errors.AsType[protocol.Problem](err); req.dns != nil && req.name != "" &&
+			(p.Type == protocol.ProblemTypeDNS || p.Type == protocol.ProblemTypeUnauthorized) {
+			f.remedy = dnsRemedy
+		}
 		return "", f
 	}
 	return text, nil
@@ -172,6 +182,8 @@ type orderSession struct {
 	transport *caTransport
 	account   protocol.Account
 	name      string
+	profile   string
+	dns       *dnsChallenge
 	placed    *placedOrder
 	fate      orderFate // if the current step fails
 	resumed   bool      // the last request of the previous attempt may still be taking effect
@@ -220,8 +232,15 @@ func (s *orderSession) place(ctx context.Context, replaces *x509.Certificate) (o
 	if err != nil {
 		return order, err
 	}
-	request := protocol.Order{Identifiers: []protocol.Identifier{{Type: "dns", Value: s.name}}}
-	if d, err := s.api.GetDirectory(ctx); err == nil && d.RenewalInfo != "" && replaces != nil {
+	d, err := s.api.GetDirectory(ctx)
+	if err == nil {
+		err = checkProfile(d, s.profile)
+	}
+	if err != nil {
+		return order, err
+	}
+	request := protocol.Order{Identifiers: []protocol.Identifier{{Type: "dns", Value: s.name}}, Profile: s.profile}
+	if d.RenewalInfo != "" && replaces != nil {
 		request.Replaces, _ = protocol.ARIUniqueIdentifier(replaces) // optional
 	}
 	order, err = s.api.NewOrder(ctx, s.account, request)
@@ -235,6 +254,19 @@ func (s *orderSession) place(ctx context.Context, replaces *x509.Certificate) (o
 		s.placed = &placedOrder{URL: order.Location, Key: der}
 	}
 	return order, err
+}
+
+var errUnknownProfile = errors.New("the CA does not offer the profile")
+
+func checkProfile(d protocol.Directory, profile string) error {
+	var offered []string
+	if d.Meta != nil {
+		offered = slices.Sorted(maps.Keys(d.Meta.Profiles))
+	}
+	if profile == "" || slices.Contains(offered, profile) {
+		return nil
+	}
+	return fmt.Errorf("%w %q (it offers %s)", errUnknownProfile, profile, cmp.Or(strings.Join(offered, ", "), "none"))
 }
 
 // maxPollDelay limits the growing delay between queries for an order that the CA is processing.
@@ -278,19 +310,35 @@ func (s *orderSession) complete(ctx context.Context, order protocol.Order) (_ pr
 	return order, nil
 }
 
-// authorize starts the http-01 challenge of an authorization and waits for the result. The response
-// needs no setup; see [Manager.Challenge].
+// authorize starts the challenge of an authorization and waits for the result. The response to an
+// http-01 challenge needs no setup; see [Manager.Challenge].
 func (s *orderSession) authorize(ctx context.Context, url string) error {
 	authz, err := s.api.GetAuthorization(ctx, s.account, url)
 	if err != nil {
 		return err
 	}
-	if authz.Status == protocol.StatusPending {
-		i := slices.IndexFunc(authz.Challenges, func(c protocol.Challenge) bool { return c.Type == protocol.ChallengeTypeHTTP01 })
-		if i < 0 {
-			return errors.New("the CA offers no http-01 challenge for this name")
+	kind := protocol.ChallengeTypeHTTP01
+	if s.dns != nil {
+		kind = protocol.ChallengeTypeDNS01
+		defer s.dns.cleanUp(ctx)
+	}
+	i := slices.IndexFunc(authz.Challenges, func(c protocol.Challenge) bool { return c.Type == kind })
+	switch {
+	case authz.Status != protocol.StatusPending:
+		if s.dns != nil && s.resumed && i >= 0 {
+			// The node that added the record may never return. An error must not fail the order.
+			_, _ = s.dns.track(ctx, authz.Challenges[i].DNS01KeyAuthorization())
 		}
-		if c := authz.Challenges[i]; c.Status != protocol.StatusProcessing {
+	case i < 0:
+		return fmt.Errorf("the CA offers no %s challenge for this name", kind)
+	default:
+		c := authz.Challenges[i]
+		if s.dns != nil {
+			if err := s.dns.publish(ctx, c.DNS01KeyAuthorization()); err != nil {
+				return err
+			}
+		}
+		if c.Status != protocol.StatusProcessing {
 			if _, err := s.api.InitiateChallenge(ctx, s.account, c); err != nil && (!s.resumed || s.transport.retryAfter > 0) {
 				return err
 			}
@@ -326,7 +374,10 @@ var remedies = map[string]string{
 	protocol.ProblemTypeExternalAccountRequired: bindingRemedy,
 }
 
-const bindingRemedy = "set acme.eab_key_id and acme.eab_key_file to valid credentials from the CA"
+const (
+	bindingRemedy = "set acme.eab_key_id and acme.eab_key_file to valid credentials from the CA"
+	dnsRemedy     = "check that the provider changes the public zone, or raise acme.dns.propagation_delay, then reload"
+)
 
 // describeFailure describes an error of the ACME library. name is empty if the error occurred
 // before an order was placed.
@@ -342,6 +393,10 @@ func (v *caTransport) describeFailure(err error, name string) *orderFailure {
 		} else if remedy := remedies[p.Type]; remedy != "" {
 			f.remedy = remedy
 		}
+	} else if e, ok := errors.AsType[*dns01.Error](err); ok {
+		f.remedy = e.Remedy
+	} else if errors.Is(err, errUnknownProfile) {
+		f.remedy, f.ordered = "correct or remove acme.profile, then reload", false
 	} else if v.status == http.StatusServiceUnavailable {
 		f.cause = "the CA returned status 503"
 	} else if errors.As(err, new(x509.UnknownAuthorityError)) {

@@ -14,12 +14,14 @@ var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22,256}$`)
 // ACME client, such as certbot on a web server.
 func (m *Manager) Challenge(host, token string) string {
 	s := m.settings.Load()
-	if s.keys == nil || !s.wanted[host] || !tokenPattern.MatchString(token) {
+	if s.keys == nil || !s.wanted[host] && !s.covered[host] || !tokenPattern.MatchString(token) {
 		return ""
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r := m.records[host]; r != nil && (r.expectsChallenge() || m.mayMissOrders(s)) {
+	// A peer without the wildcard, such as an older release, still orders a covered host.
+	r := m.records[host]
+	if r != nil && r.expectsChallenge() || s.covered[host] && m.hasOrderingPeer(host) || m.mayMissOrders(s) {
 		return token + "." + s.keys.thumbprint
 	}
 	return ""

@@ -4,6 +4,8 @@
 //
 //	manager.go       the API for the agent: settings, certificates and reports
 //	challenge.go     which http-01 challenges this node answers
+//	dns_challenge.go the TXT records of dns-01 challenges, and their removal
+//	wildcard.go      hosts that a wildcard certificate covers
 //	keys.go          the account key and the encryption key, both derived from one secret
 //	record.go        the state of one name, and which of two records wins
 //	store.go         records on disk, per CA
@@ -21,6 +23,8 @@
 //     would make orders fail during a partition. A node passes challenges on to the web servers
 //     only while it knows that no load balancer is ordering.
 //   - Each name has its own certificate, so a name that points elsewhere does not affect others.
+//   - A wildcard is a name like any other. Nodes exchange only the names that both have, so
+//     releases without wildcards ignore it. A node without DNS credentials is not in its queue.
 //   - Of two certificates from the configured CA, the one with the later NotBefore wins, whichever
 //     node ordered it. One from another CA or a file is only a fallback.
 //   - The node with the lowest ID orders. After a failure the next node does, since the fault may

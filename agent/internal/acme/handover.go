@@ -60,7 +60,7 @@ func (m *Manager) claimInterrupted() *orderClaim {
 	}
 	m.interrupted = nil
 	r := m.records[o.Name]
-	if r == nil || s.keys == nil || s.Directory != o.Directory || r.version() != o.Replaces {
+	if r == nil || s.keys == nil || !s.canOrder(o.Name) || s.Directory != o.Directory || r.version() != o.Replaces {
 		return nil
 	}
 	t := r.attempts                       // the attempt is already counted

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/dns01"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -33,8 +34,12 @@ type Config struct {
 
 // Settings holds the reloadable settings. The zero value disables the Manager.
 type Settings struct {
-	Names          []string // lowercase host names
+	Names          []string      // lowercase host names and wildcards
+	DNSNames       []string      // those of Names that are validated through DNS
+	Covered        []string      // hosts that are not in Names, because a wildcard covers them
+	Solver         *dns01.Solver // nil: receive the certificates for DNSNames from peers
 	Directory      string
+	Profile        string
 	Email          string
 	EABKeyID       string         // for external account binding
 	EABKey         []byte         // nil without it
@@ -51,8 +56,20 @@ type activeSettings struct {
 	Settings
 	keys      *derivedKeys // nil if ordering is disabled
 	authority certAuthority
-	wanted    map[string]bool
+
+	wanted, usesDNS, covered map[string]bool // Names, DNSNames and Covered
 }
+
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
+// canOrder reports whether this node can solve the challenge for name.
+func (s *activeSettings) canOrder(name string) bool { return !s.usesDNS[name] || s.Solver != nil }
 
 func (s *activeSettings) sharingEnabled() bool { return s.keys != nil && s.Secret != nil }
 
@@ -78,6 +95,7 @@ type Manager struct {
 	nextInfoQuery time.Time         // see renewalWindow.pause
 	ordering      *orderClaim       // the order in progress, if any
 	interrupted   *interruptedOrder // to be continued
+	txtRecords    []*txtRecord      // to be removed from DNS
 	handedOver    bool              // a new process is taking over
 }
 
@@ -96,7 +114,7 @@ func New(cfg Config) *Manager {
 func (m *Manager) Configure(to Settings) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := &activeSettings{Settings: to, wanted: map[string]bool{}}
+	s := &activeSettings{Settings: to, wanted: setOf(to.Names), usesDNS: setOf(to.DNSNames), covered: setOf(to.Covered)}
 	if len(s.Names) > 0 && !s.ServeOnly {
 		secret := s.Secret
 		if secret == nil {
@@ -109,9 +127,6 @@ func (m *Manager) Configure(to Settings) {
 		}
 		s.authority = m.newCA(s)
 	}
-	for _, name := range s.Names {
-		s.wanted[name] = true
-	}
 	old := m.settings.Swap(s)
 	oldFiles := sync.OnceValue(func() []File {
 		if m.configured {
@@ -119,20 +134,25 @@ func (m *Manager) Configure(to Settings) {
 		}
 		return m.readRememberedFiles()
 	})
+	findFile := func(name string) *certificate { return copyFromFiles(oldFiles(), name) }
 	for _, name := range s.Names {
 		if r := m.records[name]; r != nil && s.Directory == old.Directory {
 			r.retryNow = r.attempts.Failures > 0
 			continue
 		}
-		m.records[name] = m.load(name, s.Directory, func(name string) *certificate { return copyFromFiles(oldFiles(), name) })
+		m.records[name] = m.load(name, s.Directory, findFile)
 		m.serve(name, m.records[name])
 	}
 	for name := range m.records {
 		if !s.wanted[name] {
 			delete(m.records, name) // its file stays, in case the name returns
-			m.served.Delete(name)
+			if !s.covered[name] {
+				m.served.Delete(name)
+			}
 		}
 	}
+	m.serveCovered(old, s, findFile)
+	m.scheduleTXTRemoval(s)
 	m.configured = true
 	m.rememberFiles(s.Files)
 	m.flush()
@@ -162,11 +182,10 @@ func (m *Manager) Run(ctx context.Context) {
 // Certificate returns the certificate for a lowercase name, or nil. For "" it returns that of the
 // first name that has one.
 func (m *Manager) Certificate(name string) *tls.Certificate {
-	names := []string{name}
-	if name == "" {
-		names = m.settings.Load().Names
+	if name != "" {
+		return m.certificateFor(name)
 	}
-	for _, name := range names {
+	for _, name := range m.settings.Load().Names {
 		if pair, ok := m.served.Load(name); ok {
 			return pair.(*tls.Certificate)
 		}
@@ -224,6 +243,7 @@ func (m *Manager) Report() (states []State, problems []status.Finding) {
 			problems = append(problems, component.NewFinding(FindingKind, problem, remedy, time.Time{}))
 		}
 	}
+	problems = append(problems, m.dnsFindings(s)...)
 	slices.SortFunc(problems, func(a, b status.Finding) int { return strings.Compare(a.Text, b.Text) })
 	return states, problems
 }

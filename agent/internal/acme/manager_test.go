@@ -290,7 +290,7 @@ func TestChallengesAreAnsweredOnlyForOurNamesAndRealTokens(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	b := pemBundle{PEM: issue(site, time.Now())}
 	c, _ := b.parse(site)
-	for _, seed := range []any{storedRecord{Certificate: &b, Attempts: orderAttempts{Failures: -1}}, syncList{site: {c.version, orderAttempts{Next: time.Now()}, &b}}} {
+	for _, seed := range []any{storedRecord{Certificate: &b, Attempts: orderAttempts{Failures: -1}}, syncList{site: {Version: c.version, Attempts: orderAttempts{Next: time.Now()}, Certificate: &b}}} {
 		text, _ := json.Marshal(seed)
 		f.Add(text)
 	}

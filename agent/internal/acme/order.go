@@ -40,6 +40,14 @@ func (r *record) backoff() time.Duration {
 	return d
 }
 
+// attemptTimeout returns how long one attempt to order name may take.
+func (s *activeSettings) attemptTimeout(name string) time.Duration {
+	if s.usesDNS[name] && s.Solver != nil {
+		return orderTimeout + s.Solver.MaxDuration()
+	}
+	return orderTimeout
+}
+
 // orderDeadline returns when to give up an order that is placed now. A short-lived certificate has
 // time for four orders in the last third of its lifetime.
 func (r *record) orderDeadline() time.Time {
@@ -75,6 +83,7 @@ func (m *Manager) orderAll(ctx context.Context) {
 			m.order(ctx, c)
 		}
 	}
+	m.removeLeftoverTXT(ctx)
 }
 
 // dueNames returns the names that may be ordered now. Those with the fewest failures come first,
@@ -126,6 +135,9 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 		r.dueSince = now
 		m.scheduleSyncAll() // a peer may already have the certificate
 	}
+	if !s.canOrder(name) {
+		return nil
+	}
 	if s.sharingEnabled() && now.Sub(r.dueSince) < s.DiscoveryDelay+staggerDelay*time.Duration(m.queuePosition(name, r)) {
 		return nil
 	}
@@ -144,7 +156,7 @@ func (m *Manager) claimOrder(name string) *orderClaim {
 func (m *Manager) announceOrder(name string, r *record, t orderAttempts) *orderClaim {
 	c := &orderClaim{name: name, settings: m.settings.Load(), record: r, oldCert: r.cert, prevAttempts: r.attempts, cancel: func() {}}
 	r.attempts = t
-	t.Next = time.Now().Add(max(r.backoff(), orderTimeout))
+	t.Next = time.Now().Add(max(r.backoff(), c.settings.attemptTimeout(name)))
 	m.publishAttempts(name, r, t)
 	c.attempts, m.ordering = r.attempts, c
 	return c
@@ -197,7 +209,7 @@ func (m *Manager) claimIsCurrent(c *orderClaim) bool {
 }
 
 func (m *Manager) order(ctx context.Context, c *orderClaim) {
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.settings.attemptTimeout(c.name))
 	defer cancel()
 	m.syncAll()
 	m.mu.Lock()
@@ -219,10 +231,14 @@ func (m *Manager) order(ctx context.Context, c *orderClaim) {
 		message = "continuing an unfinished certificate order"
 	}
 	m.cfg.Log.Info(message, "name", c.name, "directory", c.settings.Directory)
-	text, failed := c.settings.authority.order(ctx, orderRequest{
+	req := orderRequest{
 		name: c.name, replaces: replaces, resume: c.attempts.Order,
 		onPlaced: func(o *placedOrder) { m.recordPlaced(c, o) },
-	})
+	}
+	if c.settings.usesDNS[c.name] {
+		req.dns = &dnsChallenge{m: m, solver: c.settings.Solver, name: c.name}
+	}
+	text, failed := c.settings.authority.order(ctx, req)
 	if failed != nil && failed.fate == orderOpen && failed.retryAfter == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		failed = &orderFailure{
 			cause:  "the CA has not completed the order yet",

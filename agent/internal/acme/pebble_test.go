@@ -21,6 +21,8 @@ import (
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
 	"github.com/miekg/dns"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == "pebble" {
 		log.Fatal(runAuthority(os.Args[2]))
 	}
-	m.Run()
+	lab.MostlyWaiting(m)
 }
 
 // newPebble returns Let's Encrypt's authority for tests, and its root in PEM. It asks a name server of its own, by which only
@@ -50,13 +52,23 @@ func newPebble(address string, port int, eabKey string) (_ http.Handler, root []
 		}
 		w.WriteMsg(answer)
 	}))
-	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
-	signer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: 1000}})
-	web := wfe.New(quiet, store, va.New(quiet, port, 0, false, ln.Addr().String(), store), signer, []string{"ca.test"}, false, eabKey != "", 0, 0)
+	web, root, err := newPebbleWithResolver(ln.Addr().String(), port, eabKey, "default")
+	return web, root, ln, err
+}
+
+// newPebbleWithResolver is like newPebble, with the given name server. Certificates of the first
+// profile last 1,000 s, those of the second half as long, and so on.
+func newPebbleWithResolver(resolver string, port int, eabKey string, profiles ...string) (_ http.Handler, root []byte, err error) {
+	quiet, store, offered := log.New(io.Discard, "", 0), db.NewMemoryStore(), map[string]ca.Profile{}
+	for i, name := range profiles {
+		offered[name] = ca.Profile{ValidityPeriod: 1000 >> i}
+	}
+	signer := ca.New(quiet, store, "", "ecdsa", 0, 1, offered)
+	web := wfe.New(quiet, store, va.New(quiet, port, 0, false, resolver, store), signer, []string{"ca.test"}, false, eabKey != "", 0, 0)
 	if eabKey != "" {
 		err = store.AddExternalAccountKeyByID("kid", eabKey)
 	}
-	return web.Handler(), signer.GetRootCert(0).PEM(), ln, err
+	return web.Handler(), signer.GetRootCert(0).PEM(), err
 }
 
 func isOrder(r *http.Request) bool { return r.URL.Path == "/order-plz" }

@@ -21,7 +21,7 @@ const (
 // peer is another live load balancer.
 type peer struct {
 	node         *node.Node
-	wantedNames  map[string]bool // as of its last response; nil before the first
+	wantedNames  map[string]bool // the names that it can order; nil before its first response
 	nextSync     time.Time
 	err          error // from the last sync
 	failingSince time.Time
@@ -36,7 +36,19 @@ type syncList map[string]syncEntry
 type syncEntry struct {
 	Version     certVersion   `json:"version"`
 	Attempts    orderAttempts `json:"tries"`
-	Certificate *pemBundle    `json:"certificate,omitempty"` // in responses, if newer
+	Certificate *pemBundle    `json:"certificate,omitempty"`  // in responses, if newer
+	ReceiveOnly bool          `json:"receive_only,omitempty"` // the sender cannot order this name
+}
+
+// orderedNames returns the names that the sender of l can order.
+func (l syncList) orderedNames() map[string]bool {
+	names := make(map[string]bool, len(l))
+	for name, e := range l {
+		if !e.ReceiveOnly {
+			names[name] = true
+		}
+	}
+	return names
 }
 
 // scheduleSyncAll schedules a sync with every responsive peer. m.mu must be held.
@@ -132,10 +144,7 @@ func (m *Manager) syncPeer(f *peer) {
 		f.nextSync = time.Now().Add(min(max(time.Since(f.failingSince)/2, time.Second/4), time.Minute))
 		return
 	}
-	f.wantedNames = make(map[string]bool, len(theirs))
-	for name := range theirs {
-		f.wantedNames[name] = true
-	}
+	f.wantedNames = theirs.orderedNames()
 	if installed, behind := m.mergeRecords(theirs); installed && behind {
 		m.scheduleSync(f)
 	}
@@ -169,8 +178,13 @@ func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
 		return nil, err
 	}
 	_, behind := m.mergeRecords(theirs)
-	if f := m.peers[from.ID]; f != nil && behind {
-		m.scheduleSync(f)
+	if f := m.peers[from.ID]; f != nil {
+		if f.wantedNames != nil {
+			f.wantedNames = theirs.orderedNames() // a reload may have changed them
+		}
+		if behind {
+			m.scheduleSync(f)
+		}
 	}
 	return s.keys.sealList(m.exportRecords(theirs), channel.ResponseContext(message))
 }
@@ -181,7 +195,7 @@ func (m *Manager) exportRecords(theirs syncList) syncList {
 	ours, budget, now := syncList{}, maxSyncCertBytes, time.Now()
 	errorBudget := maxSyncErrorBytes
 	for name, r := range m.records {
-		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch)}, r.cert
+		e, c := syncEntry{Attempts: r.attempts.rebase(now, wireEpoch), ReceiveOnly: !m.settings.Load().canOrder(name)}, r.cert
 		if errorBudget -= len(e.Attempts.LastError); errorBudget < 0 {
 			e.Attempts.LastError = truncate(e.Attempts.LastError)
 		}

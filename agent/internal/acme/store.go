@@ -25,15 +25,20 @@ import (
 //	                         3817d67 uses only this file, so a downgrade keeps working
 //	secret                   see loadLocalSecret
 //	files.json               see rememberFiles
+//	txt.json                 see txtRecord
 const (
 	secretFile = "secret"
 	filesFile  = "files.json"
+	txtFile    = "txt.json"
 )
+
+// recordFile returns NAME.json, with an underscore for the asterisk of a wildcard.
+func recordFile(name string) string { return strings.Replace(name, "*", "_", 1) + ".json" }
 
 // caFile returns the file for name at the CA with the given directory URL.
 func caFile(directory, name string) string {
 	sum := sha256.Sum256([]byte(directory))
-	return fmt.Sprintf("ca/%.100s-%x/%s.json", url.PathEscape(caHost(directory)), sum[:6], name)
+	return fmt.Sprintf("ca/%.100s-%x/%s", url.PathEscape(caHost(directory)), sum[:6], recordFile(name))
 }
 
 func caHost(directory string) string {
@@ -58,9 +63,10 @@ func (k storedRecord) currentAttempts() orderAttempts {
 }
 
 // load returns the record for name at the given CA. If it needs a fallback, a certificate from
-// findFile has priority over a stored one from another CA. m.mu must be held.
+// findFile has priority, and then a stored one from another CA or for a wildcard that is no longer
+// configured. m.mu must be held.
 func (m *Manager) load(name, directory string, findFile func(name string) *certificate) *record {
-	last, lastCert := m.readRecord(name+".json", name)
+	last, lastCert := m.readRecord(recordFile(name), name)
 	if lastCert != nil && !lastCert.isFile() {
 		m.archive(name, lastCert)
 	}
@@ -77,6 +83,9 @@ func (m *Manager) load(name, directory string, findFile func(name string) *certi
 	if r.needsFallback() {
 		if r.fallback = findFile(name); r.fallback == nil && lastCert != nil && lastCert.Directory != directory {
 			r.fallback = lastCert
+		}
+		if r.fallback == nil && !m.settings.Load().covered[name] {
+			r.fallback = m.copyFromWildcard(name)
 		}
 	}
 	if c := r.fallbackOrCert(); c != nil && (lastCert == nil || c.version != lastCert.version || last.Directory != directory) {
@@ -126,7 +135,7 @@ func encodeRecord(directory string, t orderAttempts, c *certificate) []byte {
 
 // queueRecord adds a record to m.unsaved. m.mu must be held.
 func (m *Manager) queueRecord(name string, r *record) {
-	m.unsaved[name+".json"] = encodeRecord(m.settings.Load().Directory, r.attempts, r.fallbackOrCert())
+	m.unsaved[recordFile(name)] = encodeRecord(m.settings.Load().Directory, r.attempts, r.fallbackOrCert())
 }
 
 // queueCertificate adds c to m.unsaved, and returns its file. m.mu must be held.
@@ -144,6 +153,9 @@ func (m *Manager) queueAll() {
 	if files := m.settings.Load().Files; len(files) > 0 {
 		m.unsaved[filesFile] = encodeFiles(files)
 	}
+	if len(m.txtRecords) > 0 {
+		m.queueTXTRecords()
+	}
 	for name, r := range m.records {
 		if m.queueRecord(name, r); r.cert != nil {
 			m.queueCertificate(name, r.cert)
@@ -154,7 +166,7 @@ func (m *Manager) queueAll() {
 // save writes a record to disk. m.mu must be held.
 func (m *Manager) save(name string, r *record) {
 	m.queueRecord(name, r)
-	m.write(name + ".json")
+	m.write(recordFile(name))
 }
 
 // flushBudget limits how long one flush delays a start, reload or upgrade with many names.

@@ -85,7 +85,13 @@ func (c *certSelector) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certific
 	_, domain, _ := strings.Cut(name, ".")
 	exact, pattern := set.byName[name], set.byName["*."+domain]
 	if len(exact)+len(pattern) > 0 {
-		return bestCertificate(&client, exact, pattern), nil
+		pair := bestCertificate(&client, exact, pattern)
+		if set.auto != nil && name != "" && time.Now().After(pair.Leaf.NotAfter) {
+			if auto := set.auto(name); auto != nil { // a wildcard may cover the expired file's name
+				pair = bestCertificate(&client, []*tls.Certificate{pair}, []*tls.Certificate{auto})
+			}
+		}
+		return pair, nil
 	}
 	if set.auto != nil {
 		if pair := set.auto(name); pair != nil && name != "" {

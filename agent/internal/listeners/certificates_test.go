@@ -166,6 +166,8 @@ func TestCertificateFilesTakePrecedenceOverACME(t *testing.T) {
 	}{
 		{auto, files, "file.test", 1},
 		{auto, files, "AUTO.test", 2},
+		{auto, []config.Certificate{a.Pair(t, "ecdsa", 3, "*.test")}, "auto.test", 3},
+		{auto, []config.Certificate{a.PairFor(t, "ecdsa", 4, -2*time.Hour, -time.Hour, "file.test")}, "file.test", 2},
 		{auto, files, "", 1},
 		{auto, nil, "other.test", 2},
 		{func(string) *tls.Certificate { return nil }, nil, "auto.test", 0},

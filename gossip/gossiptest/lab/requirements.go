@@ -33,6 +33,7 @@ func requirements() []requirement {
 		{"firefox", requireProgram("firefox-esr"), "firefox-esr"},
 		{"java", requireProgram("javac"), "default-jdk-headless"},
 		{"keepalived", requireProgram("keepalived"), "keepalived"},
+		{"knot", requireProgram("knotd"), "knot"},
 		{"dnsmasq", requireProgram("dnsmasq"), "dnsmasq-base"},
 		{"fail2ban", requireProgram("fail2ban-server"), "fail2ban"},
 		{"lintian", requireProgram("lintian"), "lintian"},

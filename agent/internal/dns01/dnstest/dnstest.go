@@ -1,0 +1,164 @@
+// Package dnstest provides a name server for tests of dns-01 challenges.
+package dnstest
+
+import (
+	"encoding/base64"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+// The TSIG key that a Server requires for updates, with the algorithm hmac-sha256.
+const (
+	KeyName = "acme."
+	Key     = "a secret for dynamic updates"
+)
+
+// Server is authoritative for all of its records, so it can also stand in for a resolver.
+type Server struct {
+	Addr string
+
+	mu      sync.Mutex
+	records []dns.RR
+	refuse  func(*dns.Msg) bool
+}
+
+// Start serves records, in zone file syntax, over UDP and TCP at addr until the test ends.
+func Start(t testing.TB, addr string, records ...string) *Server {
+	t.Helper()
+	s := &Server{Addr: addr}
+	s.Add(t, records...)
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, server := range []*dns.Server{{Listener: ln}, {PacketConn: conn}} {
+		started := make(chan struct{})
+		server.Handler, server.NotifyStartedFunc = s, func() { close(started) }
+		server.TsigSecret = map[string]string{KeyName: base64.StdEncoding.EncodeToString([]byte(Key))}
+		server.MsgAcceptFunc = func(dns.Header) dns.MsgAcceptAction { return dns.MsgAccept }
+		go func() { _ = server.ActivateAndServe() }()
+		<-started
+		t.Cleanup(func() { _ = server.Shutdown() })
+	}
+	return s
+}
+
+// Zone returns the SOA and NS records of a zone, with one name server for each IPv4 address.
+func Zone(name string, addrs ...string) []string {
+	records := []string{name + " SOA ns." + name + " ops." + name + " 1 60 60 60 60"}
+	for _, addr := range addrs {
+		ns := "ns-" + strings.ReplaceAll(addr, ".", "-") + "." + name
+		records = append(records, name+" NS "+ns, ns+" A "+addr)
+	}
+	return records
+}
+
+// Add adds records in zone file syntax.
+func (s *Server) Add(t testing.TB, records ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, text := range records {
+		rr, err := dns.NewRR(text)
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+			continue
+		}
+		s.records = append(s.records, rr)
+	}
+}
+
+// Refuse makes the server refuse the messages for which f returns true.
+func (s *Server) Refuse(f func(*dns.Msg) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refuse = f
+}
+
+// Values returns the values of all TXT records.
+func (s *Server) Values() (values []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, rr := range s.records {
+		if txt, ok := rr.(*dns.TXT); ok {
+			values = append(values, txt.Txt...)
+		}
+	}
+	return values
+}
+
+// ServeDNS implements [dns.Handler].
+func (s *Server) ServeDNS(w dns.ResponseWriter, req *dns.Msg) {
+	s.mu.Lock()
+	refuse := s.refuse
+	s.mu.Unlock()
+	res := new(dns.Msg).SetReply(req)
+	switch {
+	case len(req.Question) != 1 || refuse != nil && refuse(req):
+		res.Rcode = dns.RcodeRefused
+	case req.Opcode != dns.OpcodeUpdate:
+		res.Authoritative, res.Answer = true, s.lookUp(req.Question[0].Name, req.Question[0].Qtype)
+	case req.IsTsig() == nil || w.TsigStatus() != nil:
+		res.Rcode = dns.RcodeNotAuth
+	default:
+		s.update(req.Ns)
+		res.SetTsig(KeyName, dns.HmacSHA256, 300, time.Now().Unix())
+	}
+	if w.LocalAddr().Network() == "udp" {
+		res.Truncate(dns.MinMsgSize)
+	}
+	_ = w.WriteMsg(res)
+}
+
+// lookUp applies wildcards for one label, and follows up to ten CNAME records.
+func (s *Server) lookUp(name string, kind uint16) (answer []dns.RR) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for range 10 {
+		owner, next := name, ""
+		if !slices.ContainsFunc(s.records, func(rr dns.RR) bool { return rr.Header().Name == name }) {
+			_, parent, _ := strings.Cut(name, ".")
+			owner = "*." + parent
+		}
+		for _, rr := range s.records {
+			alias, isAlias := rr.(*dns.CNAME)
+			if rr.Header().Name != owner || rr.Header().Rrtype != kind && !isAlias {
+				continue
+			}
+			if isAlias && kind != dns.TypeCNAME {
+				next = alias.Target
+			}
+			rr = dns.Copy(rr)
+			rr.Header().Name, answer = name, append(answer, rr)
+		}
+		if name = next; name == "" {
+			break
+		}
+	}
+	return answer
+}
+
+// update applies changes as in RFC 2136, section 2.5.
+func (s *Server) update(changes []dns.RR) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, change := range changes {
+		class := change.Header().Class
+		change.Header().Class = dns.ClassINET
+		s.records = slices.DeleteFunc(s.records, func(rr dns.RR) bool {
+			return dns.IsDuplicate(rr, change) || class == dns.ClassANY && rr.Header().Name == change.Header().Name
+		})
+		if class == dns.ClassINET {
+			s.records = append(s.records, change)
+		}
+	}
+}

@@ -1,0 +1,196 @@
+package dns01
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const (
+	queryTimeout   = 3 * time.Second
+	maxAliases     = 8  // CNAME records in a row
+	maxNameServers = 16 // per zone
+	maxAddresses   = 4  // per name server and IP version
+
+	challengeLabel = "_acme-challenge."
+	unusedLabel    = "_no-such-name."
+
+	lookupRemedy = "check the domain's DNS, or set acme.dns.resolvers to resolvers that see the public zone"
+)
+
+// Locate returns the record that proves control of host, which may be a wildcard. It follows CNAME
+// records and delegations, as the CA does.
+func (s *Solver) Locate(ctx context.Context, host, value string) (Record, error) {
+	domain := dns.CanonicalName(strings.TrimPrefix(host, "*."))
+	name, err := s.followAliases(ctx, domain)
+	if err != nil {
+		return Record{}, err
+	}
+	for _, i := range dns.Split(name) {
+		zone := name[i:]
+		res, err := s.resolve(ctx, zone, dns.TypeSOA)
+		if err != nil {
+			return Record{}, err
+		}
+		if len(answers[*dns.SOA](res, zone)) > 0 {
+			return Record{Name: name, Zone: zone, Value: value}, nil
+		}
+	}
+	return Record{}, &Error{"no DNS zone contains " + trimDot(name), lookupRemedy}
+}
+
+// followAliases returns the name at which the CA looks for the challenge record of domain.
+func (s *Solver) followAliases(ctx context.Context, domain string) (string, error) {
+	name := challengeLabel + domain
+	for i := range maxAliases + 1 {
+		target, err := s.findAlias(ctx, name)
+		if err != nil || target == "" {
+			return name, err
+		}
+		if i == 0 {
+			// A wildcard CNAME record matches the name too, but only until the TXT record exists.
+			if other, err := s.findAlias(ctx, unusedLabel+domain); err != nil || other == target {
+				return name, err
+			}
+		}
+		name = target
+	}
+	return "", &Error{
+		fmt.Sprintf("%s leads through more than %d CNAME records", trimDot(challengeLabel+domain), maxAliases),
+		"correct the CNAME records, then reload",
+	}
+}
+
+// findAlias returns the target of the CNAME record at name, or "".
+func (s *Solver) findAlias(ctx context.Context, name string) (string, error) {
+	res, err := s.resolve(ctx, name, dns.TypeCNAME)
+	if err != nil {
+		return "", err
+	}
+	aliases := answers[*dns.CNAME](res, name)
+	if len(aliases) == 0 {
+		return "", nil
+	}
+	target := dns.CanonicalName(aliases[0].Target)
+	if !isPlainName(target) {
+		return "", &Error{
+			fmt.Sprintf("the CNAME record %s has the invalid target %q", trimDot(name), target),
+			"correct the CNAME record, then reload",
+		}
+	}
+	return target, nil
+}
+
+// isPlainName reports whether a name from the network is safe as an argument of a hook.
+func isPlainName(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyz0123456789-_."
+	return strings.Trim(name, allowed) == "" && name != "" && name[0] != '-' && name[0] != '.'
+}
+
+// nameServer is an authoritative server of a zone.
+type nameServer struct {
+	name  string
+	addrs []string // host:port; empty if the name cannot be resolved
+}
+
+func (s *Solver) findNameServers(ctx context.Context, zone string) (servers []nameServer, _ error) {
+	res, err := s.resolve(ctx, zone, dns.TypeNS)
+	if err != nil {
+		return nil, err
+	}
+	records := answers[*dns.NS](res, zone)
+	if len(records) == 0 {
+		return nil, &Error{"the zone " + trimDot(zone) + " has no NS records", lookupRemedy}
+	}
+	for _, ns := range records[:min(len(records), maxNameServers)] {
+		server := nameServer{name: trimDot(ns.Ns)}
+		for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
+			res, err := s.resolve(ctx, ns.Ns, kind)
+			if err != nil {
+				continue
+			}
+			for _, rr := range res.Answer[:min(len(res.Answer), maxAddresses)] {
+				if rr.Header().Rrtype == kind {
+					server.addrs = append(server.addrs, net.JoinHostPort(dns.Field(rr, 1), cmp.Or(s.Port, "53")))
+				}
+			}
+		}
+		servers = append(servers, server)
+	}
+	return servers, nil
+}
+
+// resolve returns the response of the first resolver that has one.
+func (s *Solver) resolve(ctx context.Context, name string, kind uint16) (res *dns.Msg, err error) {
+	resolvers := s.Resolvers
+	if len(resolvers) == 0 {
+		resolvers, err = readSystemResolvers()
+	}
+	for range 2 { // a datagram may be lost
+		for _, addr := range resolvers {
+			if res, err = query(ctx, addr, name, kind, true); err == nil {
+				return res, nil
+			}
+		}
+	}
+	return nil, &Error{fmt.Sprintf("cannot look up the %v record of %s: %v", dns.Type(kind), trimDot(name), err), lookupRemedy}
+}
+
+func readSystemResolvers() (addrs []string, _ error) {
+	conf, err := dns.ClientConfigFromFile("/etc/resolv.conf")
+	if err != nil {
+		return nil, err
+	}
+	for _, server := range conf.Servers {
+		addrs = append(addrs, net.JoinHostPort(server, conf.Port))
+	}
+	if addrs == nil {
+		return nil, errors.New("/etc/resolv.conf lists no name server")
+	}
+	return addrs, nil
+}
+
+// query asks one server. A name that does not exist is not an error.
+func query(ctx context.Context, addr, name string, kind uint16, recursive bool) (*dns.Msg, error) {
+	req := new(dns.Msg).SetQuestion(name, kind).SetEdns0(1232, false)
+	req.RecursionDesired = recursive
+	res, err := exchange(ctx, &dns.Client{Timeout: queryTimeout}, addr, req)
+	if res != nil && res.Truncated {
+		res, err = exchange(ctx, &dns.Client{Net: "tcp", Timeout: queryTimeout}, addr, req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if res.Rcode != dns.RcodeSuccess && res.Rcode != dns.RcodeNameError {
+		return nil, fmt.Errorf("%s responded with %s", addr, dns.RcodeToString[res.Rcode])
+	}
+	return res, nil
+}
+
+// exchange is like client.ExchangeContext, but also returns when ctx is canceled.
+func exchange(ctx context.Context, client *dns.Client, addr string, req *dns.Msg) (*dns.Msg, error) {
+	conn, err := client.DialContext(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	res, _, err := client.ExchangeWithConn(req, conn)
+	return res, err
+}
+
+// answers returns the records of type T that name itself has, without those of an alias's target.
+func answers[T dns.RR](res *dns.Msg, name string) (records []T) {
+	for _, rr := range res.Answer {
+		if record, ok := rr.(T); ok && strings.EqualFold(rr.Header().Name, name) {
+			records = append(records, record)
+		}
+	}
+	return records
+}

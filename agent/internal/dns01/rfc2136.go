@@ -1,0 +1,58 @@
+package dns01
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+type rfc2136 struct{ server, keyName, algorithm, secret string }
+
+// NewRFC2136 returns a provider that sends dynamic updates to server, a host:port, and signs them
+// with a TSIG key. algorithm is a name such as "hmac-sha256".
+func NewRFC2136(server, keyName, algorithm string, key []byte) Provider {
+	return &rfc2136{server, dns.CanonicalName(keyName), dns.CanonicalName(algorithm), base64.StdEncoding.EncodeToString(key)}
+}
+
+func (p *rfc2136) add(ctx context.Context, r Record) error {
+	return p.update(ctx, r, (*dns.Msg).Insert)
+}
+
+func (p *rfc2136) remove(ctx context.Context, r Record) error {
+	return p.update(ctx, r, (*dns.Msg).Remove)
+}
+
+func (p *rfc2136) remedy() string {
+	return "check acme.dns.server, key_name, key_algorithm and key_file, and that the server " +
+		"lets this key update the record, then reload"
+}
+
+// maxClockSkew is the difference between clocks that a signature allows, in seconds.
+const maxClockSkew = 300
+
+func (p *rfc2136) update(ctx context.Context, r Record, edit func(*dns.Msg, []dns.RR)) error {
+	req := new(dns.Msg).SetUpdate(r.Zone)
+	edit(req, []dns.RR{&dns.TXT{
+		Hdr: dns.RR_Header{Name: r.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: uint32(recordTTL.Seconds())},
+		Txt: []string{r.Value},
+	}})
+	req.SetTsig(p.keyName, p.algorithm, maxClockSkew, time.Now().Unix())
+	// The client's own timeout must not come before that of ctx.
+	client := &dns.Client{Net: "tcp", Timeout: time.Hour, TsigSecret: map[string]string{p.keyName: p.secret}}
+	res, err := exchange(ctx, client, p.server, req)
+	switch {
+	case res != nil && res.Rcode != dns.RcodeSuccess:
+		code := dns.RcodeToString[res.Rcode]
+		if t := res.IsTsig(); t != nil && t.Error != 0 {
+			code += " (" + dns.RcodeToString[int(t.Error)] + ")"
+		}
+		return fmt.Errorf("%s responded with %s", p.server, code)
+	case err == nil && res.IsTsig() == nil:
+		return errors.New("the response is not signed")
+	}
+	return err
+}
