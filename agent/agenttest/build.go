@@ -77,44 +77,56 @@ func buildDir() (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// Released is the commit of the release that newer agents must interoperate with in one cluster.
+// Released is the commit of release 1.0, the oldest that newer agents must work with in a cluster.
 const Released = "c1fec99"
 
-// BuildReleased returns the path of the binary built from [Released]. It is built once and cached
-// next to the binary of [BuildAgent].
-func BuildReleased(t testing.TB) string {
-	t.Helper()
-	path, err := buildReleased(t.TempDir())
-	if err != nil {
-		t.Fatalf("build the agent of %s: %v", Released, err)
-	}
-	return path
-}
+// releaseCommits maps the releases that tests build to their commits.
+var releaseCommits = map[string]string{"1.0": Released, "1.2": "f3a0823"}
 
-func buildReleased(tree string) (path string, err error) {
+// ExtractRelease writes the source of a release, such as "1.2", to a temporary directory and
+// returns its path.
+func ExtractRelease(t testing.TB, version string) string {
+	t.Helper()
+	commit, ok := releaseCommits[version]
+	if !ok {
+		t.Fatalf("unknown release %q", version)
+	}
 	root, err := moduleRoot()
 	if err != nil {
-		return "", err
+		t.Fatal(err)
 	}
-	dir, err := buildDir()
-	if err != nil {
-		dir = tree
-	}
-	path = filepath.Join(dir, "backhand-"+Released)
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
-	}
-	archive := filepath.Join(tree, "released.tar")
-	made := path + ".new" // renamed when complete
+	tree, archive := t.TempDir(), filepath.Join(t.TempDir(), "release.tar")
 	for _, cmd := range []*exec.Cmd{
-		exec.Command("git", "-C", root, "-c", "safe.directory=*", "archive", "-o", archive, Released),
+		exec.Command("git", "-C", root, "-c", "safe.directory=*", "archive", "-o", archive, commit),
 		exec.Command("tar", "-x", "-C", tree, "-f", archive),
-		exec.Command("go", "-C", tree, "build", "-buildvcs=false", "-o", made, "./cmd/backhand"),
 	} {
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("%s: %w (a clone needs the history: git fetch --unshallow):\n%s", cmd.Args[0], err, out)
+			t.Fatalf("extract release %s: %v (a shallow clone needs git fetch --unshallow):\n%s", version, err, out)
 		}
 	}
-	return path, os.Rename(made, path)
+	return tree
+}
+
+// BuildReleased returns the path of the binary of release 1.0. It is built once and cached next to
+// the binary of [BuildAgent].
+func BuildReleased(t testing.TB) string {
+	t.Helper()
+	dir, err := buildDir()
+	if err != nil {
+		dir = t.TempDir()
+	}
+	path := filepath.Join(dir, "backhand-"+Released)
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	partial := path + ".new" // renamed when complete
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", partial, "./cmd/backhand")
+	cmd.Dir, cmd.Env = ExtractRelease(t, "1.0"), append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("build release 1.0: %v:\n%s", err, out)
+	}
+	if err := os.Rename(partial, path); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

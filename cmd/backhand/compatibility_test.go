@@ -22,39 +22,26 @@ import (
 	"backhand/status"
 )
 
-// TestReleasedAgentsInOneCluster runs an agent as it was released and one of today, each of which serves the farm: they see one
-// another, requests go both ways, and each is spared by the other while it drains.
+// TestReleasedAgentsInOneCluster runs a released agent and a current one that both serve the farm.
+// They must see each other, forward requests both ways, and notice when the other drains.
 func TestReleasedAgentsInOneCluster(t *testing.T) {
 	lab.Need(t)
-	t.Run(agenttest.Released, func(t *testing.T) { checkMixedCluster(t, agenttest.BuildReleased(t)) })
-	t.Run(latestRelease, func(t *testing.T) { checkMixedCluster(t, buildLatestRelease(t)) })
+	t.Run("1.0", func(t *testing.T) { checkMixedCluster(t, agenttest.BuildReleased(t), "an unknown version") })
+	t.Run("1.2", func(t *testing.T) { checkMixedCluster(t, buildRelease(t, "1.2"), "(devel)") })
 }
 
-// latestRelease is the commit of the newest release; [agenttest.Released] is the oldest.
-const latestRelease = "f3a0823"
-
-// buildLatestRelease returns the path of a binary built from latestRelease. With -trimpath, the
-// build cache is valid in any directory.
-func buildLatestRelease(t *testing.T) string {
+// buildRelease returns the path of a binary built from a release. With -trimpath, the build cache
+// is valid in any directory.
+func buildRelease(t *testing.T, version string) string {
 	t.Helper()
-	dir := t.TempDir()
-	archive, program := filepath.Join(dir, "release.tar"), filepath.Join(dir, "backhand")
-	for _, args := range [][]string{
-		{"git", "-C", "../..", "-c", "safe.directory=*", "archive", "-o", archive, latestRelease},
-		{"tar", "-x", "-C", dir, "-f", archive},
-		{"go", "-C", dir, "build", "-buildvcs=false", "-trimpath", "-o", program, "./cmd/backhand"},
-	} {
-		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v (a shallow clone needs git fetch --unshallow):\n%s", cmd, err, out)
-		}
-	}
-	return program
+	dir := agenttest.ExtractRelease(t, version)
+	shellIn(t, dir, "CGO_ENABLED=0 go build -buildvcs=false -trimpath ./cmd/backhand")
+	return filepath.Join(dir, "backhand")
 }
 
-// checkMixedCluster runs a released binary in a cluster with the current one.
-func checkMixedCluster(t *testing.T, released string) {
+// checkMixedCluster runs a released binary in a cluster with the current one, which must report
+// that binary's version as shownAs.
+func checkMixedCluster(t *testing.T, released, shownAs string) {
 	programs := map[string]string{"old": released, "new": agenttest.BuildAgent(t)}
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(programs["old"], "keygen", keys).CombinedOutput(); err != nil {
@@ -75,6 +62,7 @@ func checkMixedCluster(t *testing.T, released string) {
 				member.orders(t, "undrain")
 				front.sees(t, member.name, status.Up)
 			}
+			checkVersionFinding(t, now, shownAs)
 			now.hasRulesFor(t, old.name)
 			if gossip == "" {
 				now.getsKeysAlone(t, keys, old.name)
@@ -210,6 +198,21 @@ func (v *versioned) orders(t *testing.T, command string) {
 	if out, err := exec.Command(v.program, command, "--config", v.file).CombinedOutput(); err != nil {
 		t.Fatalf("%s of the %s agent: %v: %s", command, v.name, err, out)
 	}
+}
+
+// checkVersionFinding waits until the current agent reports its own version and the other one.
+func checkVersionFinding(t *testing.T, current *versioned, other string) {
+	t.Helper()
+	lab.Eventually(t, 15*time.Second, func() error {
+		view, err := agent.NewClient(current.dir).View(t.Context())
+		if err != nil {
+			return err
+		}
+		if got := fmt.Sprint(view.Findings); !strings.Contains(got, " v"+release) || !strings.Contains(got, other) {
+			return fmt.Errorf("got findings %s, want one that names v%s and %s", got, release, other)
+		}
+		return nil
+	})
 }
 
 // checkSplitIsIgnored overrides a split on the current agent. The released agent must be named in

@@ -13,20 +13,26 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// onScratchHost runs a script of testdata/host at a host of its own: see enter.sh there.
+// onScratchHost runs a script of testdata/host on a disposable host; see enter.sh there.
 func onScratchHost(t *testing.T, script string, env ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "testdata/host/enter.sh", t.TempDir(), script)
+	runInNamespaces(t, cmd, env...)
+}
+
+// runInNamespaces runs cmd with its own processes, network and mounts, all of which end with it.
+func runInNamespaces(t *testing.T, cmd *exec.Cmd, env ...string) {
+	t.Helper()
 	cmd.Env = append(env, "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWIPC, Unshareflags: syscall.CLONE_NEWNS,
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%s: %v\n%s", script, err, out)
+		t.Errorf("%s: %v\n%s", cmd, err, out)
 	}
 }
 
-// shellIn runs a script in a directory, and returns what it prints.
+// shellIn runs a script in a directory and returns its output.
 func shellIn(t *testing.T, dir, script string, env ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
@@ -64,23 +70,25 @@ func TestPackages(t *testing.T) {
 		"from a clone": func(t *testing.T) {
 			shellIn(t, "../..", `export GIT_DIR=$DIR/origin GIT_CONFIG_GLOBAL=/dev/null; git init -q --bare; git --work-tree=. add -A
 				git --work-tree=. -c user.name=test -c user.email=test@example.org commit -qm test; git tag v1.0.0`, env...)
-			shellIn(t, dir, "umask 077\n"+manualBlock(t, "install.md", "sh")+"./backhand version; contrib/package/build 1.0.0", env...)
+			shellIn(t, dir, "umask 077\n"+manualBlock(t, "install.md", "sh")+"./backhand version; contrib/package/build", env...)
+			shellIn(t, dir, "ldd backhand/backhand 2>&1 | grep 'not a dynamic executable'", "LC_ALL=C")
 		},
 	})
 	if t.Failed() {
 		return
 	}
+	// The argument of one build and the tag of the other both override the version in the source.
 	shellIn(t, dir, "diff dist/SHA256SUMS backhand/dist/SHA256SUMS")
 	sideBySide(t, map[string]func(*testing.T){
 		"installed": func(t *testing.T) { onScratchHost(t, "packages.sh", "BRING="+filepath.Join(dir, "dist")) },
-		// Go makes the module's zip as for anybody who embeds the agent; without a network, and with a cache of its own.
+		// Fetch the module as a program that embeds the agent would, but offline and into a new cache.
 		"as a module": func(t *testing.T) {
 			out := shellIn(t, t.TempDir(), `
 				export GOPROXY=file://$(go env GOMODCACHE)/cache/download GOPRIVATE=git.example.org GONOPROXY=git.example.org GOSUMDB=off
 				export GOMODCACHE=$DIR/modules GOFLAGS="-mod=mod -modcacherw" GIT_CONFIG_GLOBAL=$DIR/git
 				git config --global "url.$URL.insteadOf" https://git.example.org/backhand
 				sed 's/^module .*/module other/' "$DIR/backhand/go.mod" >go.mod
-				grep '^require backhand\|^replace backhand' "$DIR/backhand/contrib/docs/install.md" >>go.mod
+				grep '^require backhand\|^replace backhand' "$DIR/backhand/contrib/docs/install.md" | sed s/TAG/v1.0.0/ >>go.mod
 				unshare -n go list -deps -f '{{.Dir}}' backhand/agent`, env...)
 			if !strings.Contains(out, "backhand.git@v1.0.0/agent\n") {
 				t.Error(out)

@@ -2,25 +2,40 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 
 	"github.com/urfave/cli/v2"
 )
 
+// release is the version of this source tree. contrib/package/build reads this line.
+const release = "1.3.0"
+
 // packaged is the version of a release package. contrib/package/build sets it with -ldflags -X.
 var packaged string
 
-// version returns the package version, or else the module version from the build information.
+// version returns the version that the agent shows and announces.
 func version() string {
-	if packaged != "" {
+	var module string
+	if info, ok := debug.ReadBuildInfo(); ok {
+		module = info.Main.Version
+	}
+	return chooseVersion(packaged, module)
+}
+
+// chooseVersion returns the package's version, else the module's if it comes from a tag, else
+// [release]. All three begin with "v", because agents compare their versions as text.
+func chooseVersion(packaged, module string) string {
+	// Go gives an untagged commit a pseudo-version, which contains its time and hash.
+	isPseudo := regexp.MustCompile(`\d{14}-[0-9a-f]{12}`).MatchString(module)
+	switch {
+	case packaged != "":
 		return packaged
+	case module == "" || module == "(devel)" || isPseudo:
+		return "v" + release
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok || info.Main.Version == "" {
-		return "(devel)"
-	}
-	return info.Main.Version
+	return module
 }
 
 func versionCommand() *cli.Command {

@@ -64,7 +64,7 @@ func (m *Manager) claimInterrupted() *orderClaim {
 		return nil
 	}
 	t := r.attempts                       // the attempt is already counted
-	if o.Placed != nil && !t.hasOrder() { // f3a0823 has the order only here
+	if o.Placed != nil && !t.hasOrder() { // release 1.2 has the order only here
 		t.Order, t.OrderUntil = o.Placed, r.orderDeadline()
 	}
 	return m.announceOrder(o.Name, r, t)

@@ -104,7 +104,7 @@ func TestUnusableOrderIsReplaced(t *testing.T) {
 	}
 }
 
-// f3a0823 hands an order over separately from the records.
+// Release 1.2 hands an order over separately from the records.
 func TestOrderFromReleasedHandover(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.must(json.Unmarshal([]byte(`{"files": {}, "order": {"name": "www.example.test",

@@ -22,7 +22,7 @@ import (
 //
 //	ca/HOST-HASH/NAME.json   the certificate from one CA, and the attempts when it was last used
 //	NAME.json                the record at the configured CA, with any fallback certificate;
-//	                         3817d67 uses only this file, so a downgrade keeps working
+//	                         release 1.1 uses only this file, so a downgrade keeps working
 //	secret                   see loadLocalSecret
 //	files.json               see rememberFiles
 //	txt.json                 see txtRecord

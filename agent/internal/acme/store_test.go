@@ -106,11 +106,11 @@ func TestStagingCertificateIsNotReplicatedOverAnother(t *testing.T) {
 	})
 }
 
-// The files in testdata/3817d67 were written by that release after an order at pebble.
+// The files in testdata/release-1.1 were written by that release after an order at pebble.
 func TestReleasedStoreOpensWhole(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.dirs[1] = w.t.TempDir() + "/acme"
-		w.must(os.CopyFS(w.dirs[1], os.DirFS("testdata/3817d67")))
+		w.must(os.CopyFS(w.dirs[1], os.DirFS("testdata/release-1.1")))
 		readOldLayout := func() (storedRecord, *certificate) {
 			text, err := os.ReadFile(w.dirs[1] + "/" + site + ".json")
 			w.must(err)

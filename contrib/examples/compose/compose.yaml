@@ -2,6 +2,8 @@
 services:
   backhand:
     image: backhand
+    hostname: backhand # the node's name; by default it changes with each new container
+    depends_on: [app]
     ports: ["80:8080"]
     volumes:
       - ./backhand.toml:/etc/backhand/backhand.toml:ro

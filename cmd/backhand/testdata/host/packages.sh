@@ -74,7 +74,8 @@ groupdel backhand-keys
 rpm() { command rpm --nodeps --dbpath /tmp/rpm "$@"; }
 rpm -U dist/*.rpm
 rpm -V backhand
-[ "$(command rpm --dbpath /tmp/rpm -qc backhand | xargs)" = "/etc/logrotate.d/backhand /etc/needrestart/conf.d/backhand.conf" ]
+[ "$(command rpm --dbpath /tmp/rpm -qc backhand | xargs)" = "$(echo /etc/fail2ban/{action,filter}.d/backhand.conf \
+	/etc/logrotate.d/backhand /etc/needrestart/conf.d/backhand.conf)" ]
 getent group backhand-keys
 start
 exits 0 rpm --reinstall dist/*.rpm

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+)
+
+// TestReleaseInUse builds the packages once. It runs the container examples with their image, and
+// upgrades a host from the previous release.
+func TestReleaseInUse(t *testing.T) {
+	lab.Need(t, "root", "ip", "curl", "nginx", "python3", "rpmbuild",
+		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
+	lab.Lock(t)
+	dist := filepath.Join(t.TempDir(), "dist")
+	env := []string{
+		"DIST=" + dist, "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000",
+		"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off",
+	}
+	// Without git there is no tag, so the version must come from the source.
+	out := shellIn(t, "../..", `contrib/package/build "" "$DIST"`, append(env, "PATH="+pathWithout(t, "git", "rpmbuild"))...)
+	if !strings.Contains(out, "skipping the rpm") || !strings.Contains(out, " backhand_"+release+"_") {
+		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
+	}
+	sideBySide(t, map[string]func(*testing.T){
+		"Compose":    func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
+		"Kubernetes": func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
+		"upgrade": func(t *testing.T) {
+			shellIn(t, agenttest.ExtractRelease(t, "1.2"), `contrib/package/build 1.2.0 "$DIST/old"`, env...)
+			onScratchHost(t, "upgrade.sh", "BRING="+dist, "VERSION=v"+release)
+		},
+	})
+}
+
+// pathWithout returns a PATH that has Go and the system's programs, except for the named ones.
+func pathWithout(t *testing.T, names ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	shellIn(t, dir, `ln -s /usr/bin/* .; ln -sf "$(go env GOROOT)/bin/go" .; rm -f `+strings.Join(names, " "))
+	return dir
+}
+
+// runWithPodman runs a script of testdata/containers; see enter.sh there.
+func runWithPodman(t *testing.T, script, dist string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "bash", "testdata/containers/enter.sh", t.TempDir(), script)
+	goroot := strings.TrimSpace(shellIn(t, ".", "go env GOROOT"))
+	runInNamespaces(t, cmd, "DIST="+dist, "GOROOT="+goroot, "BUILD_IMAGE="+manualBlock(t, "containers.md", "sh"))
+}
