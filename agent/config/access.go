@@ -127,7 +127,7 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 			fix = `add a route with path = "/", that farm and inherit = true`
 		}
 	} else {
-		other := fmt.Sprintf("the route in line %d", p.routeTables[b.By].Line())
+		other := "the route in " + p.Where(p.routeTables[b.By].Line(), s.LineOf(key))
 		cause, fix = other+" matches first", "add inherit = true to that route to keep the rule"
 		if b.Destination != "" {
 			cause = other + " sends it to " + b.Destination + ", which the rule protects"
@@ -193,8 +193,8 @@ func (p *parser) warnMisplacedSettings() {
 				}
 				warn(table.LineOf(key),
 					fmt.Sprintf("%s is sent as a header, because it is below [%s]", key, table.Name()),
-					fmt.Sprintf("move it above line %d to make it a setting, or capitalize it if a header "+
-						"is meant", table.Line()))
+					fmt.Sprintf("move it above %s to make it a setting, or capitalize it if a header "+
+						"is meant", p.Where(table.Line(), table.LineOf(key))))
 			}
 		}
 	}

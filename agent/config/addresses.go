@@ -32,11 +32,7 @@ func AddressesOf(path string) (Addresses, error) {
 	p, s := parseOneTable(path, text, Env{LookupEnv: os.LookupEnv}, "addresses")
 	p.cfg = &Config{}
 	p.readAddresses(s)
-	var errs Errors
-	for _, m := range p.Mistakes() {
-		errs = append(errs, Mistake(m))
-	}
-	return p.cfg.Addresses, errs.orNil()
+	return p.cfg.Addresses, append(collectErrors(p.Findings), p.otherFileErrors...).orNil()
 }
 
 // readAddresses reads [addresses] and hides the shared addresses from the interface list, so that

@@ -10,7 +10,7 @@ import (
 // Config is a validated configuration, with templates evaluated and defaults applied.
 type Config struct {
 	Path    string // "" if not loaded from a file
-	Hash    uint64 // hash of the file's contents
+	Hash    uint64 // hash of the contents of the file and of those that it includes
 	Cluster string // bound into every beat, so that clusters on one network never mix
 
 	Node   Node
@@ -61,8 +61,9 @@ func (c *Config) Hide(text string) string {
 // Hides reports whether [Config.Hide] has any values to redact.
 func (c *Config) Hides() bool { return c.redact != nil }
 
-// publicSettingPattern matches settings whose values are announced, identifiers or enumerations.
-var publicSettingPattern = regexp.MustCompile(`^(cluster|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)
+// publicSettingPattern matches settings whose values are announced, identifiers, enumerations or
+// the file names with which messages begin.
+var publicSettingPattern = regexp.MustCompile(`^(cluster|include|node\.(name|address|zone|labels\..*)|farm\.(member\.)?name|\w+\.(farm|key_mode|when_empty|format))$`)
 
 func newRedactor(all document.Variables) func(string) string {
 	public := map[string]bool{}

@@ -15,8 +15,8 @@ type Mistake struct {
 // String formats m in the form that editors recognize: "backhand.toml:12: message".
 func (m Mistake) String() string { return fmt.Sprintf("%s:%d: %s", m.File, m.Line, m.Message) }
 
-// Errors lists the first 500 errors in a file, sorted by line. [Parse] and [Load] return validation
-// errors as *Errors.
+// Errors lists the first 500 errors in a configuration, sorted by file and line. [Parse] and [Load]
+// return validation errors as *Errors.
 type Errors []Mistake
 
 // Error returns one line per error.

@@ -62,8 +62,8 @@ func isFarmName(s string) bool {
 func (p *parser) readFarm(s *section) {
 	f := Farm{Name: p.readFarmName(s, "name")}
 	if f.Name != "" && p.hasFarmTable(f.Name) {
-		p.Wrong(s.LineOf("name"), "farm.name %q is defined twice: put all members in one [[farm]]",
-			f.Name)
+		p.ReportDuplicate(s.LineOf("name"), p.farmTables[p.farmPosition(f.Name)].LineOf("name"),
+			"farm.name %q is defined twice: put all members in one [[farm]]", f.Name)
 	}
 	f.ExpectUpdate = p.readExpectUpdate(s, 0)
 	f.Forwards = p.readFallbacks(s)
@@ -348,9 +348,9 @@ func (p *parser) checkFallbacks(s *section, all node.Forwards) {
 			if p.mayHaveMembers(to.Farm) {
 				report = p.Odd
 			}
-			report(s.LineOf(key), "%s is %q, which is treated as a farm name, but this file defines "+
+			report(s.LineOf(key), "%s is %q, which is treated as a farm name, but %s defines "+
 				`no such farm: for a website, use an absolute URL, "https://%[2]s/"`, s.FullKey(key),
-				to.Farm)
+				to.Farm, p.scopeName())
 		case to.Farm != "" && !p.mayHaveMembers(to.Farm):
 			p.Wrong(s.LineOf(key), "%s names farm %q, which has no [[serve]] and no [[farm]], and "+
 				"without gossip.send or gossip.peers no other node can serve it: "+

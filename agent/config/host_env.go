@@ -34,6 +34,8 @@ type Env struct {
 	Writable func(path string) error
 	// ReadFile returns a file that the configuration names, such as a certificate.
 	ReadFile func(file string) ([]byte, error)
+	// ReadDir lists a directory of included files. If it is nil, include is an error.
+	ReadDir func(dir string) ([]fs.DirEntry, error)
 	// ReadSecret returns the contents and permissions of a secret file.
 	ReadSecret func(file string) (text []byte, perm fs.FileMode, err error)
 }
@@ -51,6 +53,7 @@ func System() (Env, error) {
 	return Env{
 		Hostname: host, Interfaces: ifs, CPUs: float64(runtime.GOMAXPROCS(0)), OpenFiles: openFileLimit(), Now: time.Now(),
 		LookupEnv: os.LookupEnv, Nonlocal: allowsNonlocalBind, Writable: checkWritable, ReadFile: readFile, ReadSecret: readSecret,
+		ReadDir: os.ReadDir,
 	}, nil
 }
 

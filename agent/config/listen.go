@@ -181,7 +181,8 @@ func (p *parser) checkUnixListener(l *listener) bool {
 	l.conf.Address = unixPrefix + path.Clean(file)
 	for _, o := range p.listeners {
 		if o.conf.Address == l.conf.Address {
-			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
+			p.ReportDuplicate(line, o.section.LineOf("address"),
+				"listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}
@@ -207,7 +208,8 @@ func (p *parser) checkTCPListener(l *listener) bool {
 	}
 	for _, o := range p.listeners {
 		if o.port == l.port && (o.acceptsAddr(l.host) || l.acceptsAddr(o.host)) {
-			p.Wrong(line, "listen.address %q conflicts with %q: remove one", l.text, o.text)
+			p.ReportDuplicate(line, o.section.LineOf("address"),
+				"listen.address %q conflicts with %q: remove one", l.text, o.text)
 			return false
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"backhand/proxy"
 )
 
-// MaxFileSize is the maximum size of a configuration file in bytes.
+// MaxFileSize is the maximum size in bytes of a configuration file with all files that it includes.
 const MaxFileSize = 16 << 20
 
 // MaxSize was the maximum size of a configuration file.
@@ -34,8 +34,9 @@ func ForAnnounce() Option { return func(p *parser) { p.announceOnly = true } }
 // running agent knows the actual load and reports these problems itself.
 func WithAdvice() Option { return func(p *parser) { p.withAdvice = true } }
 
-// Load reads a configuration file and validates it against this host. It returns all validation
-// errors as *[Errors]; any other error means that the file could not be read.
+// Load reads a configuration file and the files that it includes, and validates them against this
+// host. It returns all validation errors as *[Errors]; any other error means that the file at path
+// could not be read.
 func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	text, err := readConfigFile(path)
 	if err != nil {
@@ -53,7 +54,8 @@ func Load(path string, reg *candidacy.Registry, opts ...Option) (*Config, error)
 	return c, nil
 }
 
-// Parse parses and validates text. name is used only in messages. The error is always *[Errors].
+// Parse parses and validates text. name is used in messages, and relative include patterns start at
+// its directory. Included files are read through env. The error is always *[Errors].
 func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...Option) (*Config, error) {
 	if len(text) > MaxFileSize {
 		return nil, &Errors{{File: name, Line: 1, Message: fmt.Sprintf("the configuration file is "+
@@ -62,6 +64,7 @@ func Parse(name string, text []byte, env Env, reg *candidacy.Registry, opts ...O
 	top := document.Read(name, text, env.LookupEnv)
 	top.Instead = foreignSettingHint
 	p := &parser{Findings: top.Findings, env: env, registry: reg, cfg: &Config{Hash: hashOf(text)}}
+	p.file, p.fileSize = name, len(text)
 	p.networkFiles, p.userFiles = map[string]networkFile{}, map[string]bool{}
 	for _, o := range opts {
 		o(p)
@@ -86,10 +89,13 @@ func hashOf(text []byte) uint64 {
 // section is a TOML table.
 type section = document.Section
 
-// parser holds the state for parsing one configuration file.
+// parser holds the state for parsing one configuration.
 type parser struct {
 	*document.Findings
 	otherFileErrors []Mistake // errors in referenced files, in the order found
+
+	file     string // name of the main file
+	fileSize int
 
 	env                 Env
 	registry            *candidacy.Registry
@@ -124,10 +130,12 @@ type parser struct {
 	sendLines                            []int // line of each cfg.Gossip.Send
 	peerLines                            []int // line of each cfg.Gossip.Peers
 	acceptLines                          []int // line of each cfg.Gossip.Accept
+	mirrorLines                          []int // line of each cfg.Mirror
 }
 
 // parse reads each table and then runs the checks that involve several tables.
 func (p *parser) parse(top *section) {
+	p.readIncludes(top)
 	p.readCluster(top)
 	addresses := top.Section("addresses")
 	p.readAddresses(addresses)

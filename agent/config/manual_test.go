@@ -60,6 +60,7 @@ func TestFilesInTheManualLoad(t *testing.T) {
 				addresses[0] = "10.58.4.2/24"
 			}
 			env := withAnyFile(t, host(addresses...))
+			env.ReadDir = func(string) ([]os.DirEntry, error) { return nil, nil }
 			if c, err := Parse(name, []byte(f), env, candidacy.Builtin(), ForRun()); err != nil {
 				t.Errorf("%s, file %d:\n%v", name, i+1, err)
 			} else if c.Access.Warnings != nil {

@@ -61,6 +61,7 @@ func (p *parser) readMirrors(all []*section) {
 		}
 		if p.checkMirror(s, &m) {
 			p.cfg.Mirror = append(p.cfg.Mirror, m)
+			p.mirrorLines = append(p.mirrorLines, s.LineOf("to"))
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (p *parser) checkMirror(s *section, m *Mirror) bool {
 	line := s.LineOf("to")
 	for i := range p.cfg.Mirror {
 		if p.cfg.Mirror[i].To.String() == m.To.String() {
-			p.Wrong(line, "mirror.to %s appears twice: remove one", m.To)
+			p.ReportDuplicate(line, p.mirrorLines[i], "mirror.to %s appears twice: remove one", m.To)
 			return false
 		}
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -14,10 +15,27 @@ import (
 	"backhand/agent/config/internal/document"
 )
 
-// parseOneTable opens a single table, for commands that must work despite errors elsewhere.
+// parseOneTable opens a single table, for commands that must work despite errors elsewhere. It
+// ignores the included files that do not have the table. If no file has it, otherFileErrors lists
+// those that could not be searched.
 func parseOneTable(name string, text []byte, env Env, table string) (*parser, *section) {
+	env.ReadFile, env.ReadDir = readFile, os.ReadDir
 	top := document.Read(name, text, env.LookupEnv)
-	return &parser{Findings: top.Findings, env: env}, top.Section(table)
+	p := &parser{Findings: top.Findings, env: env}
+	if top.Has(table) || !top.Has("include") || len(p.Mistakes()) > 0 {
+		return p, top.Section(table)
+	}
+	search := &parser{Findings: top.Findings, env: env, file: name, fileSize: len(text)}
+	for file, text := range search.includedFiles(top) {
+		// A table with a syntax error is missing from the result.
+		other := document.Read(file, text, env.LookupEnv)
+		if other.Has(table) || other.Broken && bytes.Contains(text, []byte("["+table+"]")) {
+			p.Findings = other.Findings
+			return p, other.Section(table)
+		}
+	}
+	p.Findings, p.otherFileErrors = document.Read(name, nil, nil).Findings, collectErrors(search.Findings)
+	return p, p.None(table)
 }
 
 // firstError returns the first recorded error, if any, and suggests flag as an alternative.
@@ -55,6 +73,8 @@ func CookieOf(path string) (*Cookie, error) {
 	switch err := p.firstError("--key-file to name the key file"); {
 	case err != nil:
 		return nil, err
+	case p.otherFileErrors != nil:
+		return nil, fmt.Errorf("%v (use --key-file to name the key file directly)", p.otherFileErrors[0])
 	case file == "":
 		return nil, fmt.Errorf("%s has no cookie.key_file: add [cookie], or use --key-file", path)
 	case !filepath.IsAbs(file):

@@ -32,6 +32,8 @@ type Route struct {
 	When   string   // condition on the request; "" always matches
 	// PathRegex and HostRegex must match too. To and Redirect can use their groups.
 	PathRegex, HostRegex string
+	// Source is the route's file and line, "site.toml:12", or "" if no files are included.
+	Source string
 
 	Redirect string
 	Answer   int
@@ -80,6 +82,9 @@ func (r Route) ProxyRoute() proxy.Route {
 
 func (p *parser) readRoute(s *section) {
 	r := Route{}
+	if p.HasIncludes() {
+		r.Source = p.Position(s.Line())
+	}
 	for _, it := range s.SplitStrings("host", `"www.example.com"`) {
 		if h, err := parseHostPattern(it.Text); err != nil {
 			p.Wrong(it.Line, "route.host is %q: %v", it.Text, err)
@@ -355,9 +360,9 @@ func (p *parser) ensureImplicitFarm(g *rewriteTarget) string {
 		return ""
 	}
 	if _, err := netip.ParseAddr(g.url.Hostname()); err != nil && !g.hasPort && p.sendsBeats() {
-		p.Odd(line, "%s is %q, and %q is not a farm in this file, so it is treated as a "+
+		p.Odd(line, "%s is %q, and %q is not a farm in %s, so it is treated as a "+
 			"host: add the port, %q, or, if it is a farm that other nodes serve, "+
-			"add [[farm]] name = %q with a chain", key, g.text, g.host, g.url.Host, g.host)
+			"add [[farm]] name = %q with a chain", key, g.text, g.host, p.scopeName(), g.url.Host, g.host)
 	}
 	none := p.None("farm")
 	p.cfg.Farm = append(p.cfg.Farm, Farm{
@@ -482,9 +487,9 @@ func (p *parser) nameRoutes() {
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
 		if j, is := named[r.label()]; is && r.Name+p.cfg.Route[j].Name != "" {
-			p.Wrong(p.routeTables[i].LineOf("name"),
-				"the route in line %d is also named %q: give each route its own name",
-				p.routeTables[j].Line(), r.label())
+			line := p.routeTables[i].LineOf("name")
+			p.Wrong(line, "the route in %s is also named %q: give each route its own name",
+				p.Where(p.routeTables[j].Line(), line), r.label())
 		}
 		named[r.label()] = i
 	}

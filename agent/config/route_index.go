@@ -59,9 +59,10 @@ func (p *parser) checkDuplicateRoutes() {
 			}
 		}
 		if earliest < i && r.Path != "" {
-			p.Wrong(p.routeTables[i].LineOf("path"), "route.path %q duplicates line %d for the same "+
+			line := p.routeTables[i].LineOf("path")
+			p.Wrong(line, "route.path %q duplicates %s for the same "+
 				"host and files: change or remove one of the routes", r.Path,
-				p.routeTables[earliest].LineOf("path"))
+				p.Where(p.routeTables[earliest].LineOf("path"), line))
 		}
 	}
 }

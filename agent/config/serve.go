@@ -37,8 +37,9 @@ type Serve struct {
 
 func (p *parser) readServe(s *section) {
 	v := Serve{Farm: p.readFarmName(s, "farm")}
-	if slices.ContainsFunc(p.cfg.Serve, func(o Serve) bool { return v.Farm != "" && o.Farm == v.Farm }) {
-		p.Wrong(s.LineOf("farm"), "serve.farm %q is served twice: remove one [[serve]]", v.Farm)
+	if i := slices.IndexFunc(p.cfg.Serve, func(o Serve) bool { return o.Farm == v.Farm }); i >= 0 && v.Farm != "" {
+		p.ReportDuplicate(s.LineOf("farm"), p.serveTables[i].LineOf("farm"),
+			"serve.farm %q is served twice: remove one [[serve]]", v.Farm)
 	}
 	if v.Origin = readServerURL(s, "origin"); !s.Has("origin") {
 		s.ReportMissing("origin", `"http://127.0.0.1:8080"`)
@@ -61,8 +62,9 @@ func (p *parser) readServe(s *section) {
 	if len(p.cfg.Serve) == node.MaxFarms+1 {
 		p.Wrong(s.Line(), "a host can serve at most %d farms: remove the others", node.MaxFarms)
 	}
-	if v.Default && slices.ContainsFunc(p.cfg.Serve[:len(p.cfg.Serve)-1], func(o Serve) bool { return o.Default }) {
-		p.Wrong(s.LineOf("default"), "serve.default is set twice: set it in only one [[serve]]")
+	if i := slices.IndexFunc(p.cfg.Serve, func(o Serve) bool { return o.Default }); v.Default && i < len(p.cfg.Serve)-1 {
+		p.ReportDuplicate(s.LineOf("default"), p.serveTables[i].LineOf("default"),
+			"serve.default is set twice: set it in only one [[serve]]")
 	}
 	s.ReportUnknownKeys()
 }

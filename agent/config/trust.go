@@ -19,8 +19,9 @@ func (p *parser) warnForgeableClients() {
 			setting := clientAddressSetting(p.routeTables[j], r)
 			if setting != "" && (len(r.Listen) == 0 || slices.Contains(r.Listen, l.port)) {
 				p.warnAccess(s.LineOf(key), fmt.Sprintf("%s has %v, so clients on the Internet can claim "+
-					"any address and bypass route.%s in line %d", s.FullKey(key), trusted[i], setting,
-					p.routeTables[j].LineOf(setting)), "list only the networks of your own proxies")
+					"any address and bypass route.%s in %s", s.FullKey(key), trusted[i], setting,
+					p.Where(p.routeTables[j].LineOf(setting), s.LineOf(key))),
+					"list only the networks of your own proxies")
 				return true
 			}
 		}

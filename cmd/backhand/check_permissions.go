@@ -40,25 +40,38 @@ func serviceAccessWarnings(ctx context.Context, cfg *config.Config) (warnings []
 		case service.Group == "":
 			remedy = "give a group access to it, and add that group to SupplementaryGroups in the service"
 		default:
-			remedy = fmt.Sprintf("run 'chgrp %s %s' and 'chmod g+r %[2]s', and let that group "+
-				"enter the directories above it", service.Group, shown)
+			permissions := "r"
+			if info, err := os.Stat(file); err == nil && info.IsDir() {
+				permissions = "rx"
+			}
+			remedy = fmt.Sprintf("run 'chgrp %s %s' and 'chmod g+%[3]s %[2]s', and let that group "+
+				"enter the directories above it", service.Group, shown, permissions)
 		}
 		warnings = append(warnings, fmt.Sprintf("backhand.service cannot read %s: %s", shown, remedy))
 	}
 	return warnings
 }
 
-// referencedFiles returns the files that are read when a configuration is loaded.
+// referencedFiles returns the files that are read when a configuration is loaded. Included files and
+// their directories count only for the service's own configuration, since another may be a draft.
 func referencedFiles(configFile string) (files []string) {
 	env, err := config.System()
 	// A pipe cannot be read a second time.
 	if info, statErr := os.Stat(configFile); err != nil || statErr != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	readFile, readSecret := env.ReadFile, env.ReadSecret
+	readFile, readDir, readSecret := env.ReadFile, env.ReadDir, env.ReadSecret
 	env.ReadFile = func(file string) ([]byte, error) {
-		files = append(files, file)
+		if configFile == defaultConfigPath || !strings.HasSuffix(file, ".toml") {
+			files = append(files, file)
+		}
 		return readFile(file)
+	}
+	env.ReadDir = func(dir string) ([]fs.DirEntry, error) {
+		if configFile == defaultConfigPath {
+			files = append(files, dir)
+		}
+		return readDir(dir)
 	}
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
 		files = append(files, file)

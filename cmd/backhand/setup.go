@@ -102,6 +102,7 @@ func setupCommand() *cli.Command {
 				return err
 			}
 			s := &setupWizard{c: c, w: c.App.Writer, configPath: file, startServices: c.Bool("start") || c.Bool("move")}
+			s.config.IncludeDir = filepath.Join(filepath.Dir(file), "conf.d")
 			// These steps change nothing on the host; only applyChanges and startAndVerify do.
 			for _, step := range []func() error{
 				s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys,
@@ -193,16 +194,33 @@ func (s *setupWizard) validateConfig() error {
 	if err != nil {
 		return err
 	}
-	if s.newKeyFile != "" {
-		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte(s.newKeyFile), 0o640, nil }
+	// Substitute what setup will create. Files that are already in IncludeDir are validated too.
+	readSecret, readFile, readDir := env.ReadSecret, env.ReadFile, env.ReadDir
+	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
+		if s.newKeyFile != "" && file == s.config.KeyFile {
+			return []byte(s.newKeyFile), 0o640, nil
+		}
+		return readSecret(file)
 	}
-	if s.move != nil { // the configuration names no other files
-		env.ReadFile = func(file string) ([]byte, error) { return []byte(s.move.Certificates[file]), nil }
+	env.ReadFile = func(file string) ([]byte, error) {
+		if s.move != nil && slices.Contains(s.config.Certificates, file) {
+			return []byte(s.move.Certificates[file]), nil
+		}
+		return readFile(file)
+	}
+	env.ReadDir = func(dir string) ([]fs.DirEntry, error) {
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		}
+		return readDir(dir)
 	}
 	s.parsed, err = config.Parse(s.configPath, []byte(s.config.TOML()), env, candidacy.Builtin(), config.ForRun())
 	if list, ok := errors.AsType[*config.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
 		for _, m := range *list {
+			if m.File != s.configPath {
+				m.Message = m.String()
+			}
 			text += "\n  " + m.Message
 		}
 		return usagef("%s", text)
@@ -247,7 +265,7 @@ func (s *setupWizard) planMove() error {
 
 // checkOrigin refuses a running origin that only redirects to HTTPS.
 func (s *setupWizard) checkOrigin() error {
-	if len(s.parsed.Serve) == 0 || s.move != nil {
+	if s.config.Origin == "" || s.move != nil {
 		return nil
 	}
 	if err := setup.CheckOrigin(s.c.Context, s.parsed.Serve[0].Origin); err != nil {
@@ -326,6 +344,9 @@ func (s *setupWizard) applyChanges() (err error) {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
 	created = append(created, s.configPath)
+	if err := setup.CreateDir(s.config.IncludeDir); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
+	}
 	fmt.Fprintf(s.w, "\nWrote %s.\n", strings.Join(created, " and "))
 	if !s.moveApproved {
 		return nil

@@ -1,6 +1,10 @@
-// Package document parses a hand-written TOML file. It tracks the line of every value and collects
+// Package document parses hand-written TOML files. It tracks the line of every value and collects
 // all errors, each with a suggested fix. It provides typed getters for strings, numbers, durations
 // and sizes, and knows nothing about backhand's settings.
+//
+// A document is a main file and the files that it includes. Their lines are numbered consecutively,
+// so one int identifies both a file and a line. Never print such a number: pass it to
+// [Findings.Wrong], [Findings.Odd] or [Findings.Where].
 package document
 
 import (
@@ -12,22 +16,31 @@ import (
 // Read parses data and returns its top-level table, which holds the parsable parts even after a
 // syntax error. name is used only in messages. lookup reads environment variables and may be nil.
 func Read(name string, data []byte, lookup func(string) (string, bool)) *Section {
+	f := &Findings{lookupEnv: lookup, Asked: map[string]string{}, misplacedKeys: map[int]string{}}
+	return &Section{Findings: f, table: f.parseFile(name, data)}
+}
+
+// parseFile adds a file to the document, records its syntax errors and returns its top-level table.
+func (f *Findings) parseFile(name string, data []byte) *table {
 	text := normalizeSource(string(node.PlainText(data)))
-	f := &Findings{
-		file: name, lastLine: strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1, lookupEnv: lookup,
-		Asked: map[string]string{}, misplacedKeys: map[int]string{},
-	}
-	root, syntaxErr := parseTree(text)
-	if syntaxErr != nil && firstTooDeepLine(text) == 0 {
-		if repaired := f.repairSyntax(text); len(f.errs) > 0 {
-			root, syntaxErr = parseTree(repaired)
+	offset, numErrs := f.lastLine, len(f.errs)
+	f.files = append(f.files, sourceFile{name, offset})
+	f.lastLine += strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1
+	root, syntaxErr := parseTree(text, offset)
+	if syntaxErr != nil && firstTooDeepLine(text) == 0 && !f.errorLimitReached() {
+		if repaired := f.repairSyntax(text); len(f.errs) > numErrs {
+			root, syntaxErr = parseTree(repaired, offset)
 		}
 	}
 	if syntaxErr != nil {
 		f.Broken = true
-		f.Wrong(syntaxErr.Position.Line,
-			"invalid TOML: %s: fix this first so that the rest of the file can be checked",
-			syntaxErr.Message)
+		f.reportSyntax(syntaxErr.Position.Line,
+			"%s: fix this first so that the rest of the file can be checked", syntaxErr.Message)
 	}
-	return &Section{Findings: f, table: root}
+	return root
+}
+
+// reportSyntax records a syntax error in the file added last. line counts from that file's start.
+func (f *Findings) reportSyntax(line int, format string, args ...any) {
+	f.Wrong(f.files[len(f.files)-1].offset+max(line, 1), "invalid TOML: "+format, args...)
 }

@@ -81,7 +81,7 @@ t = 19
 		"o.1.p:32 16", "o.1.s.0.t:38 19", "w.x.y:34 17", "w.z:36 18",
 	}
 	for _, ends := range []string{"\n", "\r\n"} {
-		root, syntax := parseTree(strings.ReplaceAll(text, "\n", ends))
+		root, syntax := parseTree(strings.ReplaceAll(text, "\n", ends), 0)
 		if syntax != nil {
 			t.Fatal(syntax)
 		}

@@ -15,16 +15,16 @@ type Finding struct {
 	Message string
 }
 
-// Findings collects the errors and warnings for one file.
+// Findings collects the errors and warnings for one document.
 //
 // Its exported names must not change: apidiff sees them through config.Option.
 type Findings struct {
-	file     string
+	files    []sourceFile // the main file, then the included ones
 	lastLine int
 	errs     []Finding
 	warnings []Finding
 
-	// Broken reports that parts of the file could not be parsed.
+	// Broken reports that parts of the document could not be read or parsed.
 	Broken bool
 	// Asked maps the full name of every key looked up so far to its default in TOML, or "".
 	Asked map[string]string
@@ -39,7 +39,7 @@ type Findings struct {
 	expandedBytes int // total size of the expanded values
 }
 
-// MaxErrors limits the number of errors reported for one file.
+// MaxErrors limits the number of errors reported for one document.
 const MaxErrors = 500
 
 func (f *Findings) errorLimitReached() bool { return len(f.errs) >= MaxErrors }
@@ -74,13 +74,21 @@ func (f *Findings) At(line int, format string, args []any) Finding {
 	}
 	// User input may contain line breaks, but a diagnostic is a single line.
 	text = lineBreaks.Replace(text)
-	return Finding{File: f.file, Line: min(max(line, 1), f.lastLine), Message: text}
+	file, line := f.locate(line)
+	return Finding{File: file, Line: line, Message: text}
 }
 
-// sortByLine returns a copy of found, stably sorted by line, without consecutive duplicates.
-func sortByLine(found []Finding) []Finding {
+// sortByLine returns a copy of found, stably sorted by file and line, without consecutive
+// duplicates.
+func (f *Findings) sortByLine(found []Finding) []Finding {
+	offsets := map[string]int{}
+	for _, file := range f.files {
+		offsets[file.name] = file.offset
+	}
 	found = slices.Clone(found)
-	slices.SortStableFunc(found, func(a, b Finding) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(found, func(a, b Finding) int {
+		return cmp.Compare(offsets[a.File]+a.Line, offsets[b.File]+b.Line)
+	})
 	return slices.Compact(found)
 }
 
@@ -101,8 +109,8 @@ func (f *Findings) Mistakes() []Finding {
 		}
 	}
 	clear(f.misplacedKeys)
-	return sortByLine(f.errs)
+	return f.sortByLine(f.errs)
 }
 
 // Warnings returns the warnings sorted by line.
-func (f *Findings) Warnings() []Finding { return sortByLine(f.warnings) }
+func (f *Findings) Warnings() []Finding { return f.sortByLine(f.warnings) }

@@ -97,7 +97,9 @@ func (s *Section) Has(key string) bool { return s.table != nil && s.table.keys[k
 
 // IsEmptyList reports whether key is set to an empty list.
 func (s *Section) IsEmptyList(key string) bool {
-	return s.Has(key) && s.table.keys[key].IsList && len(s.table.keys[key].List) == 0
+	return s.Has(key) && !slices.ContainsFunc(s.table.keys[key].inAllFiles(), func(v *Value) bool {
+		return !v.IsList || len(v.List) > 0
+	})
 }
 
 // ReportMissing records that a required key is absent, unless the table has a misspelling of it,
@@ -119,8 +121,15 @@ func (s *Section) ReportWrongType(key string, v *Value, want string) {
 // Section returns the subtable at key, which has no keys if it is absent.
 func (s *Section) Section(key string) *Section {
 	out := &Section{Findings: s.Findings, name: s.FullKey(key)}
-	switch v := s.Get(key); {
-	case v == nil:
+	v := s.Get(key)
+	if v == nil {
+		return out
+	}
+	for _, again := range v.inLaterFiles {
+		s.Wrong(again.line(), "[%s] is already defined in %s: keep the whole table in one file", key,
+			s.Where(v.line(), again.line()))
+	}
+	switch {
 	case v.table != nil:
 		out.table = v.table
 	case v.IsList:
@@ -131,10 +140,19 @@ func (s *Section) Section(key string) *Section {
 	return out
 }
 
-// Sections returns the array of tables at key.
-func (s *Section) Sections(key string) []*Section {
-	v := s.Get(key)
-	if v == nil {
+// Sections returns the array of tables at key, joined from all files.
+func (s *Section) Sections(key string) (all []*Section) {
+	for _, v := range s.Get(key).inAllFiles() {
+		all = append(all, s.sectionsIn(key, v)...)
+	}
+	return all
+}
+
+// sectionsIn returns the tables in v, the value of key in one file.
+func (s *Section) sectionsIn(key string, v *Value) []*Section {
+	if v.table != nil && v.table.implied && s.name == "" && s.isIncluded(v.line()) {
+		s.Wrong(v.line(), "this table is part of a [[%s]], and cannot continue one from another "+
+			"file: move it below its [[%[1]s]]", key)
 		return nil
 	}
 	if v.table != nil {
@@ -164,31 +182,35 @@ func (s *Section) ReportUnknownKeys() {
 	}
 	slices.Sort(s.knownKeys)
 	for _, key := range s.Keys() {
-		if slices.Contains(s.knownKeys, key) || s.errorLimitReached() {
-			continue
-		}
-		v := s.table.keys[key]
-		nearest := spelling.Nearest(key, s.knownKeys)
-		if s.Instead != nil && s.Instead(key) != "" && !equalIgnoringSeparators(key, nearest) {
-			hint := s.Instead(key)
-			if nearest != "" {
-				hint = "did you mean " + nearest + "? Otherwise, " + hint
+		for _, v := range s.table.keys[key].inAllFiles() {
+			if !slices.Contains(s.knownKeys, key) && !s.errorLimitReached() {
+				s.reportUnknownKey(key, v.line())
 			}
-			s.Wrong(v.line(), "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
-			continue
 		}
-		if nearest != "" {
-			s.Wrong(v.line(), "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
-			continue
-		}
-		s.misplacedKeys[len(s.errs)] = key
-		where := "the top level"
-		if s.name != "" {
-			where = s.name
-		}
-		s.Wrong(v.line(), "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
-			strings.Join(s.knownKeys, ", "))
 	}
+}
+
+func (s *Section) reportUnknownKey(key string, line int) {
+	nearest := spelling.Nearest(key, s.knownKeys)
+	if s.Instead != nil && s.Instead(key) != "" && !equalIgnoringSeparators(key, nearest) {
+		hint := s.Instead(key)
+		if nearest != "" {
+			hint = "did you mean " + nearest + "? Otherwise, " + hint
+		}
+		s.Wrong(line, "unknown setting %s: %s", quoteKeyIfNeeded(s.FullKey(key)), hint)
+		return
+	}
+	if nearest != "" {
+		s.Wrong(line, "unknown setting %s: did you mean %s?", quoteKeyIfNeeded(s.FullKey(key)), nearest)
+		return
+	}
+	s.misplacedKeys[len(s.errs)] = key
+	where := "the top level"
+	if s.name != "" {
+		where = s.name
+	}
+	s.Wrong(line, "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
+		strings.Join(s.knownKeys, ", "))
 }
 
 func quoteKeyIfNeeded(key string) string {

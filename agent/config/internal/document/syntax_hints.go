@@ -106,7 +106,7 @@ func (f *Findings) repairSyntax(text string) string {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		if !utf8.ValidString(line) {
-			f.Wrong(i+1, "invalid TOML: %q is not UTF-8: save the file as UTF-8", redactLine(line))
+			f.reportSyntax(i+1, "%q is not UTF-8: save the file as UTF-8", redactLine(line))
 			lines[i] = strings.ToValidUTF8(line, "x")
 		}
 	}
@@ -153,7 +153,7 @@ func (f *Findings) repairLine(lines []string, at int) bool {
 			continue
 		}
 		if line, rules = fixed, append(rules, s.rule); tryReplaceLine(lines, at, line, at) {
-			f.Wrong(at+1, "invalid TOML: %s: write %s", strings.Join(slices.Compact(rules), ", and "),
+			f.reportSyntax(at+1, "%s: write %s", strings.Join(slices.Compact(rules), ", and "),
 				redactLine(line))
 			return true
 		}
@@ -175,14 +175,14 @@ func (f *Findings) repairList(lines []string, at int) bool {
 		line := strings.TrimRight(lines[last], ", ")
 		for _, end := range []string{closers, closers[:1] + ","} {
 			if atEnd != "" && tryReplaceLine(lines, last, line+end, at) {
-				f.Wrong(opened, "invalid TOML: the bracket on this line is not closed: "+
+				f.reportSyntax(opened, "the bracket on this line is not closed: "+
 					"add %s at the end of line %d", end, last+1)
 				return true
 			}
 		}
 		if tryReplaceLine(lines, last, line+",", at) {
-			f.Wrong(last+1,
-				"invalid TOML: elements must be separated by commas: add one at the end of this line")
+			f.reportSyntax(last+1,
+				"elements must be separated by commas: add one at the end of this line")
 			return true
 		}
 	}

@@ -21,6 +21,8 @@ import (
 type table struct {
 	line func() int // line of the header, or of the first key
 	keys map[string]*Value
+
+	implied bool // it has no header of its own, only a subtable's
 }
 
 // Value is the value of a key or an element of a list.
@@ -30,6 +32,8 @@ type Value struct {
 	table  *table // nil unless the value is a table
 	List   []*Value
 	IsList bool
+
+	inLaterFiles []*Value // the values of the same top-level key in files included later
 
 	visited      bool // expandVariables has run
 	hasVariables bool // the string contained variables
@@ -49,8 +53,9 @@ const (
 )
 
 // parseTree returns the tree of the parsable parts of text and the first syntax error, if any.
-func parseTree(text string) (*table, *toml.ParseError) {
-	root := &table{line: fixedLine(1), keys: map[string]*Value{}}
+// It adds offset to the lines in the tree, but not to that of the error.
+func parseTree(text string, offset int) (*table, *toml.ParseError) {
+	root := &table{line: fixedLine(offset + 1), keys: map[string]*Value{}}
 	if n := firstTooDeepLine(text); n > 0 {
 		return root, &toml.ParseError{
 			Message: fmt.Sprintf("tables, lists or dotted names are nested more than %d levels deep",
@@ -68,6 +73,7 @@ func parseTree(text string) (*table, *toml.ParseError) {
 		}
 	}
 	for _, b := range all {
+		b.firstLine += offset
 		if !b.hasHeader {
 			root.keys = b.buildTable(b.root, nil).keys
 			continue
@@ -246,7 +252,7 @@ func (t *table) addSubtable(header toml.Key, isList bool, sub *table) {
 	for _, name := range header[:len(header)-1] {
 		v := t.keys[name]
 		if v == nil {
-			v = &Value{line: sub.line, table: &table{line: sub.line, keys: map[string]*Value{}}}
+			v = &Value{line: sub.line, table: &table{line: sub.line, keys: map[string]*Value{}, implied: true}}
 			t.keys[name] = v
 		}
 		if v.IsList && len(v.List) > 0 {
@@ -266,7 +272,7 @@ func (t *table) addSubtable(header toml.Key, isList bool, sub *table) {
 	case isList && v.IsList:
 		v.List = append(v.List, &Value{line: sub.line, table: sub})
 	case !isList && v.table != nil:
-		v.table.line = sub.line
+		v.table.line, v.table.implied = sub.line, false
 		maps.Copy(v.table.keys, sub.keys)
 	}
 }

@@ -20,6 +20,7 @@ type HostConfig struct {
 	Accept        []netip.Prefix
 	Peers         []string // empty to use multicast
 	KeyFile       string   // empty for a cluster without keys
+	IncludeDir    string   // the directory for further files; empty for none
 	Origin        string   // empty if the host has no web server
 	Balancer      bool
 	NoClients     bool // only other agents may send requests
@@ -41,7 +42,10 @@ func (w HostConfig) HTTPSFarm() string { return w.Farm + "-https" }
 var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
 cluster = {{toml .Cluster}}
-
+{{if and .IncludeDir (not .Trial) -}}
+# Further files, such as one for each site.
+include = [{{toml (print .IncludeDir "/*.toml")}}]
+{{end}}
 [node]
 {{if .Announce -}}
 # The agent only reports this host's load and health. It does not proxy.
@@ -139,12 +143,18 @@ func (w HostConfig) TOML() string {
 // KeyGroup is the Unix group that may read the key file. Packages create it for the agent's user.
 const KeyGroup = "backhand-keys"
 
+// CreateDir creates a new directory that all users can read, regardless of the umask.
+func CreateDir(name string) error {
+	if err := os.Mkdir(name, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(name, 0o755)
+}
+
 // CreateFile creates a new file with the given mode, regardless of the umask. When root creates a
 // file with mode 0640, its group is set to [KeyGroup], if that group exists.
 func CreateFile(name, text string, mode fs.FileMode) error {
-	if dir := filepath.Dir(name); os.Mkdir(dir, 0o755) == nil {
-		_ = os.Chmod(dir, 0o755) // override the umask for the directory just created
-	}
+	_ = CreateDir(filepath.Dir(name)) // it usually exists; otherwise OpenFile reports the problem
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

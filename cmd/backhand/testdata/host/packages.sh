@@ -11,6 +11,7 @@ start() {
 : The deb is installed, and starts nothing.
 exits 0 dpkg -i dist/*.deb
 said 'Next: backhand setup'
+[ "$(stat -c '%a %U' /etc/backhand/conf.d)" = '755 root' ]
 exits 0 backhand --version
 said '^backhand v1.0.0 '
 getent group backhand-keys
@@ -76,6 +77,7 @@ rpm -U dist/*.rpm
 rpm -V backhand
 [ "$(command rpm --dbpath /tmp/rpm -qc backhand | xargs)" = "$(echo /etc/fail2ban/{action,filter}.d/backhand.conf \
 	/etc/logrotate.d/backhand /etc/needrestart/conf.d/backhand.conf)" ]
+[ "$(stat -c '%a %U' /etc/backhand/conf.d)" = '755 root' ]
 getent group backhand-keys
 start
 exits 0 rpm --reinstall dist/*.rpm
@@ -89,6 +91,7 @@ grep edited /etc/backhand/backhand.toml
 groupdel backhand-keys
 tar -x -f dist/*.tar.gz -C /usr/local --strip-components=1 --no-overwrite-dir
 systemd-sysusers backhand.conf
+mkdir -p /etc/backhand/conf.d # setup would create it
 getent group backhand-keys
 systemd-analyze verify --man=no backhand.service
 /usr/local/bin/backhand check

@@ -46,6 +46,8 @@ said 'systemctl enable --now backhand.service backhand-addresses.service'
 said '--balancer --shared 10.58.4.100 --start --keys - < /etc/backhand/keys'
 [ "$(grep -cF -- "$(awk '$1 == 1 { print $2 }' /etc/backhand/keys)" said)" = 0 ]
 [ "$(stat -c '%a %G' /etc/backhand{,/backhand.toml,/keys} | xargs)" = '755 root 644 root 640 backhand-keys' ]
+grep -Fx 'include = ["/etc/backhand/conf.d/*.toml"]' /etc/backhand/backhand.toml
+[ "$(stat -c %a /etc/backhand/conf.d)" = 755 ]
 ! grep -v '^show ' asked || false
 wait $!
 cmp theirs other/keys
@@ -65,14 +67,30 @@ chgrp root /etc/backhand/keys
 exits 2 backhand check --strict
 said 'cannot read /etc/backhand/keys: run .chgrp backhand-keys'
 chgrp backhand-keys /etc/backhand/keys
+echo '# shop' >/etc/backhand/conf.d/shop.toml
+exits 2 backhand check --strict
+said 'cannot read /etc/backhand/conf.d/shop.toml: run .chgrp backhand-keys'
+rm /etc/backhand/conf.d/shop.toml
+chmod 700 /etc/backhand/conf.d
+exits 2 backhand check --strict
+said 'chmod g.rx /etc/backhand/conf.d'
 chmod 700 /etc/backhand
 exits 2 backhand check --strict
 said 'cannot read /etc/backhand/backhand.toml'
 exits 2 backhand check --strict other/backhand.toml
 said 'the service cannot see /tmp/'
 
-: A first load balancer that runs has no failed check.
+: Files that are already in conf.d are validated before anything is written.
 rm -r /etc/backhand
+mkdir -p /etc/backhand/conf.d
+printf '[[route]]\nhost = "shop.example.com"\nanswr = 204\n' >/etc/backhand/conf.d/shop.toml
+exits 2 backhand setup --balancer
+said 'conf.d/shop.toml:3: unknown setting route.answr'
+[ "$(ls /etc/backhand)" = conf.d ]
+sed -i s/answr/answer/ /etc/backhand/conf.d/shop.toml
+chmod -R a+rX /etc/backhand
+
+: A first load balancer that runs has no failed check.
 exits 0 backhand setup --balancer --start --peer 10.58.4.1 --peer 10.58.4.2
 said 'This is the first host'
 ! said FAIL || false
