@@ -78,7 +78,8 @@ func (l *limiter) addEnd(now time.Duration, abandoned bool, seconds float64) {
 // isCollapsed reports whether the origin mostly works for clients that have left.
 func (l *limiter) isCollapsed() bool { return l.abandoned > 0.5 }
 
-// limitForCapacity returns a limit that keeps an origin with that many slots busy.
+// limitForCapacity returns a limit that keeps an origin with that many slots busy. The margin
+// allows for an estimate that is too low, and for requests in transit.
 func limitForCapacity(slots float64) int { return int(math.Ceil(1.5*slots)) + 1 }
 
 // adjustLimit updates the limit after dt seconds without an event.
@@ -105,7 +106,8 @@ func (m *Meter) adjustLimit(dt float64) {
 	}
 }
 
-// detectOverload sets a limit if the origin's high concurrency is an overload.
+// detectOverload sets a limit if the origin's high concurrency is an overload. It takes twice the
+// limit, about three times the capacity, so that an ordinary burst is not queued.
 func (m *Meter) detectOverload(active int) {
 	l := &m.limiter
 	limit := limitForCapacity(min(l.slots, m.slots))
