@@ -198,7 +198,7 @@ func TestInheritClosesEveryBypassByARoute(t *testing.T) {
 		}
 		for _, b := range siteWith(t, false, list...).Bypasses() {
 			if !b.Elsewhere && b.Inheritable {
-				t.Fatalf("%+v", b)
+				t.Fatalf("bypass remains despite inheritance: %+v", b)
 			}
 		}
 	})

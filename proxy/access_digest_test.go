@@ -16,7 +16,7 @@ func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
 		want   uint16
 	}{
 		{"no access rule", admin(Rules{MaxBody: 1}), 0},
-		{"only an opening", admin(Rules{Inherit: InheritNothing}), 0},
+		{"only inherit nothing", admin(Rules{Inherit: InheritNothing}), 0},
 		{"deny", admin(Rules{Deny: office}), 64765},
 		{"allow", admin(Rules{Allow: office}), 61513},
 		{"empty allow", admin(Rules{Allow: []netip.Prefix{}}), 44624},

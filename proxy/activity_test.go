@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// thinks answers with a body of that size a tenth of a second later. Without length, it goes in chunks.
+// thinks responds after 100 ms with a body of the given size, chunked unless length is set.
 func thinks(size int, length bool) http.HandlerFunc {
 	body := strings.Repeat("x", size)
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +29,7 @@ func thinks(size int, length bool) http.HandlerFunc {
 	}
 }
 
-// readSlowly takes 300 ms over a body.
+// readSlowly reads a body over 300 ms.
 func readSlowly(t *testing.T, body io.Reader, size int) {
 	t.Helper()
 	for range 30 {
@@ -42,13 +42,13 @@ func readSlowly(t *testing.T, body io.Reader, size int) {
 	synctest.Wait()
 }
 
-// A tenth of a second's work is ten requests a second, and stays so if the client takes longer to read the answer.
+// 100 ms of work gives a service rate of 10 requests per second, however slowly the client reads.
 func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	const size = 3 << 20
 	check := func(t *testing.T, what string, m *node.Meter) {
 		t.Helper()
 		if mu := m.Load(time.Now()).Mu; mu < 9.5 || mu > 11.5 {
-			t.Errorf("%s: one busy slot is said to complete %v requests a second, want about 10", what, mu)
+			t.Errorf("%s: got a service rate of %v requests per second per slot, want about 10", what, mu)
 		}
 	}
 	for _, length := range []bool{false, true} {
@@ -78,7 +78,7 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	}
 }
 
-// An origin that takes its time over the body is at work.
+// An origin that writes its body slowly counts as busy.
 func TestSlowOriginsCountAsLoad(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -92,13 +92,13 @@ func TestSlowOriginsCountAsLoad(t *testing.T) {
 		l.get("/")
 		synctest.Wait()
 		if mu := own.Meter.Load(time.Now()).Mu; mu < 1.9 || mu > 2.3 {
-			t.Errorf("one busy slot is said to complete %v requests a second, want about 2", mu)
+			t.Errorf("got a service rate of %v requests per second per slot, want about 2", mu)
 		}
 	})
 }
 
-// The same over real sockets, of which the kernel takes more than their reader, and where it passes long bodies on by
-// itself. The clock stands still but for the minute in which nothing moves.
+// Slow readers must not count as load over real sockets either, where the kernel buffers and
+// splices data. The fake clock advances only by the minute in which the client stalls.
 func TestSlowReadersOverTCP(t *testing.T) {
 	const size = 64 << 20
 	for what, head := range map[string]string{
@@ -142,7 +142,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := readMeter(own.Meter, h.cfg.Now()).InFlight; n != 1 {
-			t.Errorf("%s: %v under way", what, n)
+			t.Errorf("%s: got %v requests in flight, want 1", what, n)
 		}
 		if n, err := io.Copy(io.Discard, res.Body); n != size || err != nil {
 			t.Errorf("%s: %d bytes, %v", what, n, err)
@@ -152,7 +152,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 			t.Error(err)
 		}
 		if mu := own.Meter.Load(h.cfg.Now()).Mu; mu < 1/max(1, time.Since(start).Seconds()) {
-			t.Errorf("%s: one busy slot is said to complete %v requests a second: the minute counts as work", what, mu)
+			t.Errorf("%s: got a service rate of %v requests per second: the stalled minute counted as work", what, mu)
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-const deadAddr = "10.0.0.66:80" // nobody listens
+const deadAddr = "10.0.0.66:80" // nothing listens here
 
 func TestRefusals(t *testing.T) {
 	big := strings.Repeat("x", 100<<10)
@@ -62,17 +62,17 @@ func TestRefusals(t *testing.T) {
 			body                 string
 			refusals, attempts   int
 		}{
-			{"a refusal goes on", "order full1 ok", post("12345"), 200, "POST 5", 1, 1},
-			{"a chunked body is kept as it passes", "order full1 full2 ok", chunked("12345"), 200, "POST 5", 2, 1},
+			{"a refused request is retried", "order full1 ok", post("12345"), 200, "POST 5", 1, 1},
+			{"a chunked body is buffered for the retry", "order full1 full2 ok", chunked("12345"), 200, "POST 5", 2, 1},
 			{"without a body", "order full1 full2 ok", request("DELETE", "/"), 200, "DELETE 0", 2, 1},
-			{"as many as tries", "order full1 full2 full3 ok", post("12345"), 503, "not accepting requests", 3, 0},
-			{"nobody else", "order full1", post("12345"), 503, "not accepting requests", 1, 0},
+			{"refusals use up all tries", "order full1 full2 full3 ok", post("12345"), 503, "not accepting requests", 3, 0},
+			{"no other member", "order full1", post("12345"), 503, "not accepting requests", 1, 0},
 			{"a body that is too long", "order full1 ok", post(big), 503, "too much of the body had been sent", 1, 0},
 			{"a chunked body that is too long", "order full1 ok", chunked(big), 503, "too much of the body had been sent", 1, 0},
-			{"a long body to one who takes it", "order ok", post(big), 200, "POST 102400", 0, 1},
-			{"a node that does not believe us is passed over", "order proud ok", post("1"), 200, "POST 1", 1, 1},
-			{"and if there is no other", "order proud", post("1"), 502, "do not accept", 1, 0},
-			{"refusals and dead ones", "order dead full1 ok", post("12"), 200, "POST 2", 1, 1},
+			{"a long body to a member that accepts it", "order ok", post(big), 200, "POST 102400", 0, 1},
+			{"a node that distrusts the front is skipped", "order proud ok", post("1"), 200, "POST 1", 1, 1},
+			{"the only node distrusts the front", "order proud", post("1"), 502, "do not accept", 1, 0},
+			{"refusing and dead members", "order dead full1 ok", post("12"), 200, "POST 2", 1, 1},
 		} {
 			served.Store(0)
 			h.SetSite(l.toWeb(tc.chain))
@@ -85,17 +85,17 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("%s: it was served %d times", tc.what, n)
 			}
 			if got.Header.Get("Backhand-Refused") != "" {
-				t.Errorf("%s: the client sees the refusal", tc.what)
+				t.Errorf("%s: the client received the refusal", tc.what)
 			}
 		}
 		full := l.liveOf("web", "full1")
 		if full.Failed() != 0 || full.Refused() != 8 || full.Outstanding() != 0 {
-			t.Errorf("full1: failed %d, refused %d, outstanding %d; want 0, 8, 0", full.Failed(), full.Refused(), full.Outstanding())
+			t.Errorf("full1: got failed %d, refused %d, outstanding %d; want 0, 8, 0", full.Failed(), full.Refused(), full.Outstanding())
 		}
 	})
 }
 
-// A client that wants to be asked for its body is asked only by the member that takes the request.
+// Only the member that accepts the request triggers 100 Continue.
 func TestExpectContinue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -144,15 +144,15 @@ func TestLocalOriginDown(t *testing.T) {
 		s.Origins = []*Origin{own}
 		h := l.agent("front", frontAddr, s)
 		if got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got.body != "p" || failed != 1 || l.outcome().Attempts != 2 {
-			t.Errorf("a POST gets %d %q after %d attempts; %d failures were told", got.StatusCode, got.body, l.outcome().Attempts, failed)
+			t.Errorf("POST: got %d %q after %d attempts and %d reported failures", got.StatusCode, got.body, l.outcome().Attempts, failed)
 		}
 		h.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("order front")}), Origins: s.Origins})
 		if got := l.get("/"); got.StatusCode != 502 || failed != 2 || l.outcome().Attempts != 1 {
-			t.Errorf("alone: %d after %d attempts; %d failures were told", got.StatusCode, l.outcome().Attempts, failed)
+			t.Errorf("only member: got %d after %d attempts and %d reported failures", got.StatusCode, l.outcome().Attempts, failed)
 		}
 		h.SetSite(s)
 		if ready = false; l.get("/").body != "p" || failed != 2 || l.outcome().Attempts != 1 {
-			t.Errorf("an origin that is down was asked all the same")
+			t.Errorf("a request was sent to an origin that is down")
 		}
 		hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: l.outcome().Client, Proto: "http"}.Append(nil))
 		l.addNode("www1", "10.0.0.2:80")
@@ -161,18 +161,18 @@ func TestLocalOriginDown(t *testing.T) {
 		for _, ready = range []bool{true, false} {
 			got := l.sendTo(frontAddr, "10.0.0.2", request("POST", "/", hopField, "Content-Length: 0"))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "origin" || !strings.Contains(got.body, "web server") {
-				t.Errorf("on a hop, check says %v: %d %q %q", ready, got.StatusCode, got.Header.Get("Backhand-Refused"), got.body)
+				t.Errorf("on a hop, health check result %v: got %d %q %q", ready, got.StatusCode, got.Header.Get("Backhand-Refused"), got.body)
 			}
 		}
 		time.Sleep(time.Second)
 		var m node.Service
 		if own.Meter.Read(&m, time.Now()); math.Round(m.Refusals) != 2 || math.Round(m.Errors) != 3 || m.Served != 0 {
-			t.Errorf("the meter says %+v", m)
+			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})
 }
 
-// A member that comes back is asked in its turn again at once, and the connection of a refusal is used again.
+// A member that recovers is eligible again at once, and a connection is reused after a refusal.
 func TestDialResultsAreRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -181,7 +181,7 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		l.get("/")
 		live := l.liveOf("web", "www1")
 		if !live.Unreachable(time.Now()) {
-			t.Error("a member that could not be connected to is not noted")
+			t.Error("the member is not marked unreachable after a failed dial")
 		}
 		down := origin("web", "127.0.0.1:8080")
 		down.Ready = func() (bool, string) { return false, "" }
@@ -189,16 +189,17 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		before := l.net.dialled("10.0.0.2:80")
 		for range 3 {
 			if got := l.get("/"); got.StatusCode != 503 {
-				t.Errorf("%d %q, want a refusal", got.StatusCode, got.body)
+				t.Errorf("got %d %q, want a refusal", got.StatusCode, got.body)
 			}
 		}
 		if live.Unreachable(time.Now()) {
-			t.Error("a member that was connected to still counts as one that cannot be")
+			t.Error("the member is still marked unreachable after a successful dial")
 		}
 		if n := l.net.dialled("10.0.0.2:80") - before; n != 1 {
 			t.Errorf("three refusals took %d connections, want 1", n)
 		}
-		// A reload that changes no time-out keeps connections, one that does applies to the next request.
+		// A reload keeps connections unless it changes a timeout. A new timeout applies to the next
+		// request.
 		h.SetSite(l.toWeb())
 		l.get("/")
 		if n := l.net.dialled("10.0.0.2:80") - before; n != 1 {
@@ -217,8 +218,8 @@ func TestDialResultsAreRecorded(t *testing.T) {
 	})
 }
 
-// A request that came over a hop and never reached our origin, since the only idle connection was closed and no other came about
-// in time, is not counted as served.
+// A hop request is not counted as served if it never reached the origin because the only idle
+// connection was closed and the new dial timed out.
 func TestClosedConnectionIsNotReused(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
@@ -236,7 +237,7 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		go func() {
-			defer far.Close() // after the first answer
+			defer far.Close() // after the first response
 			if _, err := http.ReadRequest(bufio.NewReader(far)); err == nil {
 				_, _ = io.WriteString(far, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 			}
@@ -273,7 +274,7 @@ func (l *lab) rawMember(addr string, f func(n int, c net.Conn, r *bufio.Reader))
 	l.t.Cleanup(func() { _ = ln.Close() })
 }
 
-// What may run twice, and what must not, when a connection that was used before turns out to be closed.
+// When a reused connection turns out to be closed, only idempotent requests are sent again.
 func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 	for _, tc := range []struct {
 		request string
@@ -301,7 +302,7 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 					if req.Header.Get("X-First") == "" {
 						runs.Add(1)
 						if n == 1 {
-							return // the request ran; its answer is lost
+							return // the request ran, but its response is lost
 						}
 					}
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
@@ -327,23 +328,25 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 func TestFailedResponses(t *testing.T) {
 	for _, tc := range []struct {
 		what, method string
-		answer       string // what the member sends; then it closes, or waits if it is ""
+		answer       string // the member sends this and closes; if empty, it hangs
 		status       int
 		reason       string
 		took         time.Duration
 	}{
-		{"closed before an answer", "POST", "-", 502, "closed", 0},
-		{"closed within the head", "POST", "HTTP/1.1 200 OK\r\nX: y\r\n", 502, "closed", 0},
+		{"closed before the response", "POST", "-", 502, "closed", 0},
+		{"closed within the headers", "POST", "HTTP/1.1 200 OK\r\nX: y\r\n", 502, "closed", 0},
 		{"no HTTP at all", "POST", "220 mail.example ESMTP\r\n\r\n", 502, "malformed", 0},
-		{"a head too long", "POST", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 1<<20), 502, "malformed", 0},
-		{"no answer in time", "POST", "", 504, "timeout", time.Minute},
-		{"broken off in the body", "GET", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi", 200, "broken", 0},
-		{"switches unasked", "GET", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n", 502, "malformed", 0},
+		{"headers too long", "POST", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 1<<20), 502, "malformed", 0},
+		{"response timeout", "POST", "", 504, "timeout", time.Minute},
+		{"truncated body", "GET", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi", 200, "broken", 0},
+		{"unrequested protocol switch", "GET", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n", 502, "malformed", 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.addPhysical("web", "other", "http://127.0.0.1:8081")
-			l.serve("127.0.0.1:8081", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Errorf("%s: another member was asked", tc.what) }))
+			l.serve("127.0.0.1:8081", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				t.Errorf("%s: the request was retried on another member", tc.what)
+			}))
 			l.rawMember("127.0.0.1:8080", func(_ int, c net.Conn, r *bufio.Reader) {
 				if _, err := http.ReadRequest(r); err != nil {
 					return
@@ -352,7 +355,7 @@ func TestFailedResponses(t *testing.T) {
 					_, _ = io.WriteString(c, tc.answer)
 				}
 				if tc.answer == "" {
-					_, _ = r.ReadByte() // until the front has had enough
+					_, _ = r.ReadByte() // until the front closes the connection
 				}
 			})
 			l.agent("front", frontAddr, l.toWeb("order p other"))
@@ -372,17 +375,17 @@ func TestClientFaults(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
 		thenCloses    bool
-		until         string // it reads this first
+		until         string // the client reads up to this text first
 		status        int
 		reason        string
 		asked         uint64
 	}{
-		{"goes while it waits", "GET /wait HTTP/1.1\r\nHost: x\r\n\r\n", true, "", 499, "client", 1},
-		{"goes in the middle of its small body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nhi", true, "", 499, "client", 0},
-		{"goes in the middle of its large body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nhi", true, "", 499, "client", 1},
+		{"disconnects while waiting", "GET /wait HTTP/1.1\r\nHost: x\r\n\r\n", true, "", 499, "client", 1},
+		{"disconnects during a small request body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nhi", true, "", 499, "client", 0},
+		{"disconnects during a large request body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nhi", true, "", 499, "client", 1},
 		{"sends a malformed chunk", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", false, "read.\n", 400, "body", 0},
 		{"sends a malformed chunk later", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + strings.Repeat("1000\r\n"+strings.Repeat("x", 4096)+"\r\n", 40) + "zz\r\n", false, "read.\n", 400, "body", 1},
-		{"goes in the middle of the response", "GET /drip HTTP/1.1\r\nHost: x\r\n\r\n", true, "x\n", 200, "client", 1},
+		{"disconnects during the response", "GET /drip HTTP/1.1\r\nHost: x\r\n\r\n", true, "x\n", 200, "client", 1},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr, "web")
@@ -426,7 +429,7 @@ func TestClientFaults(t *testing.T) {
 			}
 			var m node.Service
 			if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.Completions != 0 || m.InFlight != 0 {
-				t.Errorf("%s: the meter says %+v", tc.what, m)
+				t.Errorf("%s: unexpected meter reading %+v", tc.what, m)
 			}
 		})
 	}
@@ -443,7 +446,7 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 			t.Errorf("the second member sees:\n%s", got.body)
 		}
 		if strings.Contains(got.body, "Backhand-Hop") {
-			t.Errorf("a physical sees the hop field that was meant for a node:\n%s", got.body)
+			t.Errorf("a static server received the hop header meant for a node:\n%s", got.body)
 		}
 		if o := l.outcome(); o.Attempts != 2 || o.Member.Name != "p" || o.Err != nil {
 			t.Errorf("outcome %+v", o)
@@ -455,10 +458,10 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 		if p := l.liveOf("web", "p"); p.Failed() != 0 || p.Outstanding() != 0 || p.Chosen() != 1 {
 			t.Errorf("the live member: failed %d, outstanding %d, chosen %d", p.Failed(), p.Outstanding(), p.Chosen())
 		}
-		// It is put last now, so that a chain that takes them as they come does not ask it.
+		// The dead member is now sorted last, so a chain that picks the first candidate skips it.
 		l.handler["front"].SetSite(l.toWeb())
 		if l.get("/"); l.outcome().Attempts != 1 {
-			t.Error("the dead member was asked again within a second")
+			t.Error("the dead member was tried again within a second")
 		}
 	})
 }
@@ -480,10 +483,10 @@ func TestFailedDials(t *testing.T) {
 			took       time.Duration
 			reason     string
 		}{
-			{"as many as there are", "web", []string{"order d1 d2 d3"}, 502, 3, 0, "connect"},
-			{"no more than there are", "web", []string{"order d1"}, 502, 1, 0, "connect"},
-			{"in time, and a while longer since there is nobody else", "web", []string{"order d4"}, 504, 1, time.Second + pool.LastResortDialTimeout, "connect_timeout"},
-			{"TLS counts as part of it", "tls", nil, 502, 1, 0, "connect"},
+			{"all members are tried", "web", []string{"order d1 d2 d3"}, 502, 3, 0, "connect"},
+			{"a single member is tried once", "web", []string{"order d1"}, 502, 1, 0, "connect"},
+			{"the last member gets a longer connect timeout", "web", []string{"order d4"}, 504, 1, time.Second + pool.LastResortDialTimeout, "connect_timeout"},
+			{"a TLS handshake failure is a connect failure", "tls", nil, 502, 1, 0, "connect"},
 		} {
 			h.SetSite(&Site{Routes: l.routes(Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
 			got := l.get("/")
@@ -492,13 +495,14 @@ func TestFailedDials(t *testing.T) {
 				t.Errorf("%s: %d after %d attempts and %v, %q (%v)", tc.what, got.StatusCode, o.Attempts, o.Took, o.Reason, o.Err)
 			}
 			if strings.Contains(got.body, "10.0") || !strings.Contains(got.body, `"`+tc.farm+`"`) {
-				t.Errorf("%s: the client reads %q", tc.what, got.body)
+				t.Errorf("%s: the client received %q", tc.what, got.body)
 			}
 		}
 	})
 }
 
-// Connections that are refused take no time, and use up no tries while others wait; but where all are gone, not each request asks all.
+// Refused connections fail at once and use up no tries while candidates remain. When all members
+// are dead, not every request tries them all.
 func TestManyDeadMembers(t *testing.T) {
 	const dead = 40
 	inLab(t, func(t *testing.T, l *lab) {
@@ -512,20 +516,21 @@ func TestManyDeadMembers(t *testing.T) {
 		l.serve("127.0.0.1:8080", named("p"))
 		h := l.agent("front", frontAddr, l.toWeb(order+" p"))
 		if got, o := l.send(sized("POST", 3)), l.outcome(); got.StatusCode != 200 || o.Attempts != dead+1 || o.Took != 0 {
-			t.Errorf("with one that is well behind %d dead ones: %d after %d attempts and %v (%v)", dead, got.StatusCode, o.Attempts, o.Took, o.Err)
+			t.Errorf("healthy member after %d dead ones: got %d after %d attempts and %v (%v)", dead, got.StatusCode, o.Attempts, o.Took, o.Err)
 		}
 		time.Sleep(time.Minute)
 		h.SetSite(l.toWeb(order))
 		for _, want := range []int{dead, 3, 3} {
 			if got, o := l.get("/"), l.outcome(); got.StatusCode != 502 || o.Attempts != want {
-				t.Errorf("with dead ones alone: %d after %d attempts, want 502 after %d", got.StatusCode, o.Attempts, want)
+				t.Errorf("only dead members: got %d after %d attempts, want 502 after %d", got.StatusCode, o.Attempts, want)
 			}
 		}
 	})
 }
 
-// After the network was parted, nodes take no requests from a front that they have not heard again. One that has heard it gets them,
-// and for a second nobody else is asked in vain.
+// After a network partition, nodes decline requests from a front whose heartbeats they have not
+// received again. Requests go to a node that knows the front, and the others are skipped for a
+// second.
 func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 	const unsure = 20
 	inLab(t, func(t *testing.T, l *lab) {
@@ -544,20 +549,21 @@ func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 		l.agent("front", frontAddr, l.toWeb())
 		for range 10 {
 			if got := l.send(sized("POST", 3)); got.body != "well" {
-				t.Errorf("%d %q", got.StatusCode, got.body)
+				t.Errorf("got %d %q", got.StatusCode, got.body)
 			}
 		}
 		if asked > unsure {
-			t.Errorf("%d nodes were asked %d times within a second", unsure, asked)
+			t.Errorf("%d declining nodes received %d requests within a second", unsure, asked)
 		}
 		live := l.liveOf("web", "unsure0")
 		if !live.Unreachable(time.Now()) || !live.Declines() || live.Failed() != 0 || live.Unreachable(time.Now().Add(time.Second)) {
-			t.Errorf("one that declined: put last %v, declines %v, failed %d", live.Unreachable(time.Now()), live.Declines(), live.Failed())
+			t.Errorf("declining node: got unreachable %v, declines %v, failed %d", live.Unreachable(time.Now()), live.Declines(), live.Failed())
 		}
 	})
 }
 
-// Those that say nothing take a second each: together they may take as long as the tries would.
+// Each member that drops packets costs a second. Together they may take as long as the allowed
+// tries.
 func TestManyMembersThatDropPackets(t *testing.T) {
 	for _, tc := range []struct {
 		dark, status int
@@ -579,13 +585,13 @@ func TestManyMembersThatDropPackets(t *testing.T) {
 			l.serve("127.0.0.1:8080", named("p"))
 			l.agent("front", frontAddr, l.toWeb(order+" p"))
 			if got, o := l.get("/"), l.outcome(); got.StatusCode != tc.status || o.Took != tc.took {
-				t.Errorf("%d dark ones: %d after %v and %d attempts (%v)", tc.dark, got.StatusCode, o.Took, o.Attempts, o.Err)
+				t.Errorf("%d members drop packets: got %d after %v and %d attempts (%v)", tc.dark, got.StatusCode, o.Took, o.Attempts, o.Err)
 			}
 		})
 	}
 }
 
-// That this host has nothing left to dial with says nothing of the members, nor of our own origin.
+// A dial that fails for lack of local resources is not a failure of the member or the local origin.
 func TestDialWithoutLocalResources(t *testing.T) {
 	for _, lack := range []error{syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENOBUFS, syscall.ENOMEM} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -607,7 +613,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 				dials++
 				return nil, &net.OpError{Op: "dial", Err: lack}
 			}
-			h.SetSite(&Site{Origins: []*Origin{own}, Routes: h.site.Load().Routes, Connect: time.Minute}) // dials anew
+			h.SetSite(&Site{Origins: []*Origin{own}, Routes: h.site.Load().Routes, Connect: time.Minute}) // forces a new dial
 			for i, target := range []string{"/", "/own"} {
 				got := l.get(target)
 				if got.StatusCode != 503 || got.Header.Get("Retry-After") != "1" || !strings.Contains(got.body, "out of file descriptors") {
@@ -617,7 +623,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 					t.Errorf("%v: %s: %q after %d attempts and %d dials, %v", lack, target, o.Reason, o.Attempts, dials, o.Err)
 				}
 			}
-			// The agent before us may know another member.
+			// A hop is refused, because the sending agent may have another member to try.
 			hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 			got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" {
@@ -626,7 +632,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			time.Sleep(time.Second)
 			var m node.Service
 			if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 0 || m.Served != 0 || m.Refusals != 1 || blamed != 0 {
-				t.Errorf("%v: the meter says %+v, the origin was blamed %d times", lack, m, blamed)
+				t.Errorf("%v: got meter reading %+v and %d origin failures", lack, m, blamed)
 			}
 			for farm, name := range map[string]string{"web": "one", "own": "front"} {
 				if live := l.liveOf(farm, name); live.Failed() != 0 || live.Outstanding() != 0 || live.Unreachable(time.Now()) {
@@ -637,7 +643,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 	}
 }
 
-// A client that goes while a connection is made leaves it to the next one, as unused as it is.
+// If a client disconnects during a dial, the new connection is pooled for the next request.
 func TestDisconnectDuringDial(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -656,7 +662,7 @@ func TestDisconnectDuringDial(t *testing.T) {
 			t.Fatalf("%+v, want one idle connection", s)
 		}
 		if got := l.get("/"); got.body != "p" || l.net.dialled("127.0.0.1:8080") != 1 {
-			t.Errorf("the next one gets %q over connection %d", got.body, l.net.dialled("127.0.0.1:8080"))
+			t.Errorf("next request: got %q after %d dials, want one dial", got.body, l.net.dialled("127.0.0.1:8080"))
 		}
 		l.outcomes()
 	})

@@ -22,12 +22,13 @@ var (
 
 const sorryAddr = "192.0.2.99:8090"
 
-// sorry answers with what it was asked for.
+// sorry responds with the request's target and host.
 func sorry(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, "sorry %s at %s", r.RequestURI, r.Host)
 }
 
-// withForwards is a front with two farms, web of app1 and app2, and spare of spare1, and somebody at sorryAddr.
+// withForwards starts a front with the farms web (app1, app2) and spare (spare1), and a server at
+// sorryAddr.
 func withForwards(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "spare1"} {
@@ -43,9 +44,9 @@ type forwardCase struct {
 	what     string
 	farms    []node.FarmInfo
 	standing map[string]node.Standing
-	body     string // a part of it
+	body     string // expected substring
 	status   int
-	farm     string // that was asked
+	farm     string // the farm that was finally used
 	forward  string
 	empty    string
 }
@@ -56,7 +57,7 @@ func (tc *forwardCase) check(t *testing.T, l *lab) {
 	got := l.get("/a?b=c")
 	o := l.outcome()
 	if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
-		t.Errorf("%s: answered %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
+		t.Errorf("%s: got %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
 	}
 	if o.Farm != tc.farm || o.Forward != tc.forward || o.Empty != tc.empty {
 		t.Errorf("%s: the outcome has farm %q, forward %q and empty %q, want %q, %q and %q", tc.what, o.Farm, o.Forward, o.Empty,
@@ -66,7 +67,7 @@ func (tc *forwardCase) check(t *testing.T, l *lab) {
 
 const away, closed = "http://" + sorryAddr + "/away.html", "http://" + sorryAddr + "/closed.html?why=down"
 
-// What those two answer.
+// The response bodies of the two fallback URLs.
 const toAway, toClosed = "sorry /away.html at " + sorryAddr, "sorry /closed.html?why=down at " + sorryAddr
 
 func TestForwards(t *testing.T) {
@@ -78,13 +79,13 @@ func TestForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
 		for _, tc := range []forwardCase{
-			{"a farm that is well", web(node.Standing{}, away, closed), nil, "app1", 200, "web", "", ""},
+			{"a healthy farm", web(node.Standing{}, away, closed), nil, "app1", 200, "web", "", ""},
 			{"one member that is off", web(node.Standing{}, away, closed), map[string]node.Standing{"app1": isOff}, "app2", 200, "web", "", ""},
 			{"a farm that is off, to another farm", web(isOff, "spare", closed), nil, "spare1", 200, "spare", "spare", "forward"},
 			{"a farm that is down, to another farm", web(isDown, away, "spare"), nil, "spare1", 200, "spare", "spare", "forward"},
-			{"off without a forward of its own", web(isOff, "", closed), nil, nobody, 503, "web", "", "503"},
-			{"down without a forward of its own", web(isDown, away, ""), nil, nobody, 503, "web", "", "503"},
-			{"no forward at all", web(isDown, "", ""), nil, nobody, 503, "web", "", "503"},
+			{"off, without a fallback for off", web(isOff, "", closed), nil, nobody, 503, "web", "", "503"},
+			{"down, without a fallback for down", web(isDown, away, ""), nil, nobody, 503, "web", "", "503"},
+			{"no fallback", web(isDown, "", ""), nil, nobody, 503, "web", "", "503"},
 			{
 				"members that are off or down", web(node.Standing{}, away, closed),
 				map[string]node.Standing{"app1": isOff, "app2": isDown},
@@ -97,34 +98,34 @@ func TestForwards(t *testing.T) {
 			},
 			{"members that are off", web(node.Standing{}, away, closed), both, toAway, 200, "web", away, "forward"},
 			{
-				"a forward to a farm that is off itself", append(web(isDown, "", "spare"), farm("spare", isOff, away, "")), nil,
+				"fallback to a farm that is also off", append(web(isDown, "", "spare"), farm("spare", isOff, away, "")), nil,
 				toAway, 200, "spare", away, "forward",
 			},
 			{
-				"a forward to a farm that is down, and goes no further", append(web(isDown, "", "spare"), farm("spare", isDown, away, "")), nil,
+				"fallback to a down farm without a fallback", append(web(isDown, "", "spare"), farm("spare", isDown, away, "")), nil,
 				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
 			{
-				"forwards in a circle", append(web(isOff, "spare", ""), farm("spare", isOff, "web", "")), nil,
+				"fallback cycle", append(web(isOff, "spare", ""), farm("spare", isOff, "web", "")), nil,
 				`No member of farm "spare" is available`, 503, "spare", "spare", "503",
 			},
-			{"a forward to itself", web(isOff, "web", ""), nil, nobody, 503, "web", "", "503"},
+			{"fallback to itself", web(isOff, "web", ""), nil, nobody, 503, "web", "", "503"},
 			{
-				"a forward to a farm that nobody knows", web(isOff, "nowhere", ""), nil,
+				"fallback to an unknown farm", web(isOff, "nowhere", ""), nil,
 				`No member of farm "nowhere" is available`, 503, "nowhere", "nowhere", "503",
 			},
-			{"a URL to which nothing can be sent", web(isOff, "ftp://"+sorryAddr+"/", ""), nil, nobody, 503, "web", "", "503"},
+			{"fallback URL with an unsupported scheme", web(isOff, "ftp://"+sorryAddr+"/", ""), nil, nobody, 503, "web", "", "503"},
 		} {
 			tc.check(t, l)
 		}
 	})
 }
 
-// Eight forwards are followed, and not one more.
+// At most eight fallbacks are followed.
 func TestChainedForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
-		row := func(n int) []node.FarmInfo { // of n forwards, the last to the farm spare
+		row := func(n int) []node.FarmInfo { // a chain of n fallbacks that ends at the farm spare
 			list := []node.FarmInfo{farm("web", isOff, "f1", "")}
 			for i := 1; i < n-1; i++ {
 				list = append(list, farm(fmt.Sprint("f", i), isOff, fmt.Sprint("f", i+1), ""))
@@ -140,7 +141,8 @@ func TestChainedForwards(t *testing.T) {
 	})
 }
 
-// mod_athena: with the farm disabled, or all members sick, the complete alternative URL is used.
+// As in mod_athena, the complete fallback URL is used if the farm is disabled or all members are
+// unhealthy.
 func TestAthena12CompleteURLOfAFarmThatIsDisabledOrSick(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
@@ -148,14 +150,14 @@ func TestAthena12CompleteURLOfAFarmThatIsDisabledOrSick(t *testing.T) {
 		for _, tc := range []forwardCase{
 			{"disabled", []node.FarmInfo{farm("web", isOff, away, "")}, nil, toAway, 200, "web", away, "forward"},
 			{"sick", []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, sick, toClosed, 200, "web", closed, "forward"},
-			{"well again", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, "app1", 200, "web", "", ""},
+			{"healthy again", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, "app1", 200, "web", "", ""},
 		} {
 			tc.check(t, l)
 		}
 	})
 }
 
-// mod_athena: off and down can be redirected differently.
+// As in mod_athena, off and down can have different fallbacks.
 func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	both := func(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s, "app2": s} }
 	with := func(s node.Standing) []node.FarmInfo { return []node.FarmInfo{farm("web", s, away, closed)} }
@@ -172,7 +174,7 @@ func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	})
 }
 
-// when_empty is for where there is no forward; and no way leads to a farm that was taken out of service.
+// when_empty applies only if there is no fallback, and never selects a farm that is out of service.
 func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "spare")
@@ -192,26 +194,26 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 			body  string
 			want  string // Outcome.Empty
 		}{
-			{"the chain left nobody, and there is a forward", "self", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
-			{"and none", "self", []string{"none"}, nil, "web's own", "self"},
-			{"any, and there is a forward", "any", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
+			{"no candidates, with a fallback", "self", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
+			{"no candidates, without a fallback", "self", []string{"none"}, nil, "web's own", "self"},
+			{"any, with a fallback", "any", []string{"none"}, []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, toClosed, "forward"},
 			{"a farm that is off", "self", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
 			{"a farm that is off, by default", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isOff, "", "")}, `"web" is available`, "503"},
 			{"a farm that is down, and any", "any", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "")}, `"web" is available`, "none"},
-			{"another farm, by the same chain", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "forward"},
-			{"where the chain leaves nobody of the other farm", "self", []string{"none"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "self"},
+			{"fallback farm uses the same chain", "", []string{"withSelf"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "forward"},
+			{"no candidates in the fallback farm", "self", []string{"none"}, []node.FarmInfo{farm("web", isDown, "", "spare")}, "spare's own", "self"},
 		} {
 			l.see("front", tc.farms, nil)
 			h.SetSite(site(tc.empty, tc.steps...))
 			got := l.get("/")
 			if o := l.outcome(); !strings.Contains(got.body, tc.body) || o.Empty != tc.want {
-				t.Errorf("%s: answered %d %q, empty %q; want %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.body, tc.want)
+				t.Errorf("%s: got %d %q, empty %q; want %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.body, tc.want)
 			}
 		}
 	})
 }
 
-// The URL takes the place of path, query and host; the rest of the request is as any member would get it.
+// The fallback URL replaces path, query and host. The rest of the request is forwarded as usual.
 func TestForwardToACompleteURL(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -224,7 +226,7 @@ func TestForwardToACompleteURL(t *testing.T) {
 			got := l.send(request("POST", "/public/x?y=z", "Content-Length: 5", "Cookie: a=b", "X-Forwarded-For: 1.2.3.4") + "hello")
 			for _, want := range []string{"POST /a%20b//c/%2F?d=1;e=%C3%A9%20f\n", "\n\nhello\n", "Cookie: a=b\n"} {
 				if !strings.Contains(got.body, want) {
-					t.Errorf("it did not get %q:\n%s", want, got.body)
+					t.Errorf("the fallback server did not receive %q:\n%s", want, got.body)
 				}
 			}
 			for name, want := range map[string]string{
@@ -232,11 +234,11 @@ func TestForwardToACompleteURL(t *testing.T) {
 				"Cdn-Loop": loopEntry("front"),
 			} {
 				if d := cmp.Diff([]string{want}, field(got.body, name)); d != "" {
-					t.Errorf("it got %s (-want +got):\n%s", name, d)
+					t.Errorf("header %s at the fallback server (-want +got):\n%s", name, d)
 				}
 			}
 			if strings.Contains(got.body, "Backhand-") {
-				t.Errorf("it got a field of agents:\n%s", got.body)
+				t.Errorf("the fallback server received an internal header:\n%s", got.body)
 			}
 		}
 		o := l.outcome()
@@ -252,7 +254,6 @@ func TestForwardToACompleteURL(t *testing.T) {
 	})
 }
 
-// What a URL answers is between it and the client.
 func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -267,7 +268,7 @@ func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 		l.see("front", []node.FarmInfo{farm("web", isOff, away, "")}, nil)
 		got := l.get("/public/x")
 		if got.StatusCode != 307 || got.Header.Get("Location") != "/app/x" {
-			t.Errorf("answered %d, Location %q", got.StatusCode, got.Header.Get("Location"))
+			t.Errorf("got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
 		}
 		if d := cmp.Diff([]string{"a=b; Domain=web; Path=/app/x"}, got.Header["Set-Cookie"]); d != "" {
 			t.Errorf("Set-Cookie (-want +got):\n%s", d)
@@ -275,7 +276,7 @@ func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 	})
 }
 
-// Forwards are for a request that was tried in vain, too; but each is tried once.
+// Fallbacks also apply after failed attempts, but each is tried only once.
 func TestForwardsAfterFailures(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -292,23 +293,23 @@ func TestForwardsAfterFailures(t *testing.T) {
 			forward  string
 			reason   string
 		}{
-			{"without a forward", nil, 502, 1, "", "connect"},
+			{"without a fallback", nil, 502, 1, "", "connect"},
 			{"to a URL", []node.FarmInfo{farm("web", node.Standing{}, "", closed)}, 200, 2, closed, ""},
-			{"to a farm, and on", []node.FarmInfo{farm("web", node.Standing{}, "", "spare"), farm("spare", node.Standing{}, "", closed)}, 200, 3, closed, ""},
-			{"to a URL at which nobody is", []node.FarmInfo{farm("web", node.Standing{}, "", nobodyThere)}, 502, 2, nobodyThere, "connect"},
+			{"to a farm, then to its fallback", []node.FarmInfo{farm("web", node.Standing{}, "", "spare"), farm("spare", node.Standing{}, "", closed)}, 200, 3, closed, ""},
+			{"to an unreachable URL", []node.FarmInfo{farm("web", node.Standing{}, "", nobodyThere)}, 502, 2, nobodyThere, "connect"},
 		} {
 			l.see("front", tc.farms, nil)
 			got := l.get("/")
 			o := l.outcome()
 			if got.StatusCode != tc.status || o.Attempts != tc.attempts || o.Forward != tc.forward || o.Reason != tc.reason {
-				t.Errorf("%s: answered %d after %d attempts, forward %q, reason %q; want %d, %d, %q, %q", tc.what,
+				t.Errorf("%s: got %d after %d attempts, forward %q, reason %q; want %d, %d, %q, %q", tc.what,
 					got.StatusCode, o.Attempts, o.Forward, o.Reason, tc.status, tc.attempts, tc.forward, tc.reason)
 			}
 		}
 	})
 }
 
-// A session that belongs to a physical which is unfit goes where that one's requests go; nobody else's does.
+// Only sessions bound to an ineligible static server use that server's fallback.
 func TestForwardOfAMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -323,21 +324,21 @@ func TestForwardOfAMember(t *testing.T) {
 		const first, second = "SID=0a000101", "SID=0a000102"
 		for _, tc := range []struct {
 			what      string
-			off, down string // forwards of app1
+			off, down string // fallbacks of app1
 			standing  node.Standing
 			cookie    string
 			body      string
 			forward   string
 		}{
-			{"its member is well", away, closed, node.Standing{}, first, "app1", ""},
+			{"its member is healthy", away, closed, node.Standing{}, first, "app1", ""},
 			{"its member is off", away, closed, isOff, first, toAway, away},
 			{"its member is down", away, closed, isDown, first, toClosed, closed},
 			{"its member is out", away, closed, isOut, first, toClosed, closed},
 			{"its member is off, to another farm", "spare", "", isOff, first, "spare1", "spare"},
-			{"its member is off, without a forward for that", "", closed, isOff, first, "app2", ""},
+			{"its member is off, without a fallback for off", "", closed, isOff, first, "app2", ""},
 			{"its member is off, to its own farm", "web", "", isOff, first, "app2", ""},
 			{"its member is off, to a farm without members", "nobody", "", isOff, first, "app2", ""},
-			{"its member is off, to where nobody answers", "http://192.0.2.98/", "", isOff, first, "app2", ""},
+			{"its member is off, to an unreachable URL", "http://192.0.2.98/", "", isOff, first, "app2", ""},
 			{"another member's session", away, closed, isOff, second, "app2", ""},
 			{"no session", away, closed, isOff, "a=b", "app2", ""},
 		} {
@@ -345,9 +346,9 @@ func TestForwardOfAMember(t *testing.T) {
 			l.see("front", nil, map[string]node.Standing{"app1": tc.standing})
 			got := l.get("/", "Cookie: "+tc.cookie)
 			if o := l.outcome(); got.body != tc.body || o.Forward != tc.forward {
-				t.Errorf("%s: answered %d %q, forward %q; want %q, %q", tc.what, got.StatusCode, got.body, o.Forward, tc.body, tc.forward)
+				t.Errorf("%s: got %d %q, forward %q; want %q, %q", tc.what, got.StatusCode, got.body, o.Forward, tc.body, tc.forward)
 			}
-			if tc.forward != "" || strings.Contains(tc.off, "192.0.2.98") { // where nobody answers, nobody knows before
+			if tc.forward != "" || strings.Contains(tc.off, "192.0.2.98") { // Explain cannot predict an unreachable URL
 				continue
 			}
 			e := h.Explain(Question{Target: "/", Header: http.Header{"Cookie": {tc.cookie}}})
@@ -358,7 +359,7 @@ func TestForwardOfAMember(t *testing.T) {
 	})
 }
 
-// Over a hop, the farm is the one at which the forwards end; there, none is followed.
+// A hop names the farm at which the fallbacks end. The receiving agent follows no fallback.
 func TestForwardToNodes(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -370,7 +371,7 @@ func TestForwardToNodes(t *testing.T) {
 		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{origin("spare", "127.0.0.1:8080")}})
 		got := l.get("/a")
 		if got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET /a\nHost: example.com\n") {
-			t.Errorf("answered %d:\n%s", got.StatusCode, got.body)
+			t.Errorf("got %d:\n%s", got.StatusCode, got.body)
 		}
 		l.outcome()
 		if o := l.last["www1"]; o == nil || !o.Hop || o.Farm != "spare" || o.Forward != "" {
@@ -396,7 +397,7 @@ func TestExplainForwards(t *testing.T) {
 			standing map[string]node.Standing
 			want     told
 		}{
-			{"no forward is needed", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, told{Candidates: "app1 app2", Chosen: "app1"}},
+			{"no fallback is needed", []node.FarmInfo{farm("web", node.Standing{}, away, closed)}, nil, told{Candidates: "app1 app2", Chosen: "app1"}},
 			{
 				"another farm",
 				[]node.FarmInfo{farm("web", node.Standing{Off: true, Why: "new disks\x1b"}, "spare", "")},
@@ -413,7 +414,7 @@ func TestExplainForwards(t *testing.T) {
 				},
 			},
 			{
-				"one that leads no further",
+				"a fallback that is a dead end",
 				[]node.FarmInfo{farm("web", isOff, "spare", ""), farm("spare", isDown, "", "")},
 				nil,
 				told{
@@ -440,16 +441,16 @@ func TestExplainForwards(t *testing.T) {
 				t.Errorf("%s (-want +got):\n%s", tc.what, d)
 			}
 			if asked := len(e.Traces) > 0; asked != (tc.farms[0].Forwards.Off.Farm == "spare") {
-				t.Errorf("%s: the way of spare1 is told: %v", tc.what, asked)
+				t.Errorf("%s: got a trace for spare1: %v", tc.what, asked)
 			}
 		}
 		if n := l.outcomes(); n != 0 {
-			t.Errorf("%d outcomes: explaining is counted as asking", n)
+			t.Errorf("got %d outcomes, want 0: Explain was counted as a request", n)
 		}
 	})
 }
 
-// A client that sends its body slowly, and one that asks before it sends it, find the URL as they would find a member.
+// Slow uploads and Expect: 100-continue work with a fallback URL as they do with a member.
 func TestForwardWithRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -462,7 +463,7 @@ func TestForwardWithRequestBody(t *testing.T) {
 		const size = 300 << 10
 		got := l.send(request("PUT", "/", fmt.Sprintf("Content-Length: %d", size)) + strings.Repeat("x", size))
 		if got.StatusCode != 200 || got.body != fmt.Sprintln(size, nil) {
-			t.Errorf("answered %d %q", got.StatusCode, got.body)
+			t.Errorf("got %d %q", got.StatusCode, got.body)
 		}
 	})
 }

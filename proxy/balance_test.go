@@ -22,21 +22,21 @@ import (
 func TestWhenEmpty(t *testing.T) {
 	for _, tc := range []struct {
 		what, whenEmpty string
-		serves, up      bool // this host serves the farm; its check says that it is up
+		serves, up      bool // this host serves the farm; its health check passes
 		others          int
 		want            string
 		action          string
 	}{
-		{"default, serving it", "", true, true, 1, "own", "self"},
-		{"default, serving it badly", "", true, false, 1, "503", "503"},
-		{"default, not serving it", "", false, false, 1, "503", "503"},
+		{"default, healthy local origin", "", true, true, 1, "own", "self"},
+		{"default, unhealthy local origin", "", true, false, 1, "503", "503"},
+		{"default, no local origin", "", false, false, 1, "503", "503"},
 		{"self", "self", true, true, 1, "own", "self"},
-		{"self, though its check says no", "self", true, false, 1, "own", "self"},
-		{"self, not serving it", "self", false, false, 1, "503", "503"},
+		{"self, unhealthy local origin", "self", true, false, 1, "own", "self"},
+		{"self, no local origin", "self", false, false, 1, "503", "503"},
 		{"any", "any", false, false, 1, "p0", "any"},
 		{"any, alone", "any", true, true, 0, "own", "any"},
-		{"any, of nobody", "any", false, false, 0, "503", "none"},
-		{"503, though it serves it", "503", true, true, 1, "503", "503"},
+		{"any, no members", "any", false, false, 0, "503", "none"},
+		{"503, healthy local origin", "503", true, true, 1, "503", "503"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
@@ -57,10 +57,10 @@ func TestWhenEmpty(t *testing.T) {
 			e := h.Explain(Question{Target: "/"})
 			got := l.get("/")
 			if tc.want == "503" && got.StatusCode != 503 || tc.want != "503" && got.body != tc.want {
-				t.Errorf("%s: %d %q, want %s", tc.what, got.StatusCode, got.body, tc.want)
+				t.Errorf("%s: got %d %q, want %s", tc.what, got.StatusCode, got.body, tc.want)
 			}
 			if empty := l.outcome().Empty; empty != tc.action {
-				t.Errorf("%s: the outcome says %q, want %s", tc.what, empty, tc.action)
+				t.Errorf("%s: got Outcome.Empty %q, want %s", tc.what, empty, tc.action)
 			}
 			if e.Action != tc.action {
 				t.Errorf("%s: explained as %q; want %s", tc.what, e.Action, tc.action)
@@ -69,7 +69,7 @@ func TestWhenEmpty(t *testing.T) {
 	}
 }
 
-// "any" spreads over those that can be reached.
+// "any" spreads requests over the reachable members.
 func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 4 {
@@ -83,7 +83,7 @@ func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 			got[h.Explain(Question{Target: "/", Seed: new(seed + 1)}).Chosen.Name]++
 		}
 		if len(got) != 3 || got["p2"] != 0 || min(got["p0"], got["p1"], got["p3"]) < 70 {
-			t.Errorf("of 300 requests went %v, want about 100 to each but p2", got)
+			t.Errorf("got distribution %v of 300 requests, want about 100 for each member but p2", got)
 		}
 	})
 }
@@ -136,7 +136,7 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 			t.Errorf("candidates %s, put last %s, host %s, path %s", names(e.Candidates), names(e.PutLast), e.Host, e.Path)
 		}
 		if e.Unfit[1].Name != "dr\ufffd\ufffdains\ufffd\ufffd\u00e9" {
-			t.Errorf("a name that does not print is shown as %q", e.Unfit[1].Name)
+			t.Errorf("unprintable name is shown as %q", e.Unfit[1].Name)
 		}
 		if len(e.Unfit) != 2 || e.Unfit[0].Note != "origin down: HTTP 500" || e.Unfit[1].Note != "draining" {
 			t.Errorf("unfit: %+v", e.Unfit)
@@ -149,7 +149,7 @@ func TestExplainMatchesRealDecision(t *testing.T) {
 			}
 		}
 		if n := l.outcomes(); n != 40 {
-			t.Errorf("%d outcomes: explaining is counted as asking", n)
+			t.Errorf("got %d outcomes, want 40: Explain was counted as a request", n)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestExplainLocalResponses(t *testing.T) {
 			want         Explanation
 		}{
 			{"a redirect", "/go/x?y", Explanation{Status: 302, Redirect: "http://www.example/go/x?y", Chosen: &Mark{Name: "p", Address: "127.0.0.1:8081"}}},
-			{"own origin, though we are no member yet", "/api", Explanation{Action: "self", Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
+			{"local origin that is not a member yet", "/api", Explanation{Action: "self", Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
 			{"no route", "/else", Explanation{Chosen: &Mark{Name: "own origin", Address: "127.0.0.1:8080", Self: true}}},
 			{"nobody", "/none", Explanation{Status: 503, Action: "503", Answer: `No member of farm "web" is available.`}},
 		} {
@@ -194,7 +194,7 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 		d := new(decision)
 		if n := testing.AllocsPerRun(100, func() {
 			if st.choose(d, rs.all[0], snap, now, sc, runChainCached); d.isEmpty() {
-				t.Error("nobody was chosen")
+				t.Error("no member was chosen")
 			}
 		}); n != 0 {
 			t.Errorf("a decision allocates %v times", n)
@@ -205,27 +205,27 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 
 const checkFailed = "connect: no answer within 1s"
 
-// When all members are down since their checks get no answer, requests go to them rather than to nobody: the check may be wrong.
-// If it is right, the answer is what it would be without that.
+// If all members are down because their health checks time out, they still get requests, since the
+// checks may be wrong. If the checks are right, the client gets the usual error.
 func TestLastResortMembers(t *testing.T) {
 	down := node.Standing{Down: true, NoAnswer: true, Why: checkFailed}
 	withdrawn := node.Standing{Down: true, Why: "GET /health: 503"}
 	for _, tc := range []struct {
 		what      string
 		p, q      node.Standing
-		listens   bool // q
+		listens   bool // whether q accepts connections
 		whenEmpty string
 		forward   string
 		status    int
 		body      string
 		empty     string
 	}{
-		{"both, and one of them is well", down, down, true, "", "", 200, "q", "down"},
-		{"both, and that is right", down, down, false, "", "", 503, "", "503"},
-		{"the route says what then", down, down, true, "503", "", 503, "", "503"},
-		{"a forward says it", down, down, true, "", "reserve", 200, "r", "forward"},
-		{"one has answered that it wants nothing", down, withdrawn, true, "", "", 503, "", "503"},
-		{"the other one too", withdrawn, withdrawn, true, "", "", 503, "", "503"},
+		{"both down, one actually works", down, down, true, "", "", 200, "q", "down"},
+		{"both down, neither works", down, down, false, "", "", 503, "", "503"},
+		{"when_empty takes precedence", down, down, true, "503", "", 503, "", "503"},
+		{"a fallback takes precedence", down, down, true, "", "reserve", 200, "r", "forward"},
+		{"one failed its check with a response", down, withdrawn, true, "", "", 503, "", "503"},
+		{"both failed their checks with a response", withdrawn, withdrawn, true, "", "", 503, "", "503"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080") // refuses connections
@@ -240,14 +240,14 @@ func TestLastResortMembers(t *testing.T) {
 			for range 5 {
 				got, o := l.send(sized("POST", 3)), l.outcome()
 				if got.StatusCode != tc.status || tc.body != "" && got.body != tc.body || o.Empty != tc.empty {
-					t.Errorf("%s: %d %q, empty %q; want %d %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.status, tc.body, tc.empty)
+					t.Errorf("%s: got %d %q, empty %q; want %d %q, %q", tc.what, got.StatusCode, got.body, o.Empty, tc.status, tc.body, tc.empty)
 				}
 			}
 		})
 	}
 }
 
-// One that could not be connected to is tried by one request at a time, and has them all as soon as that gets through.
+// An unreachable member gets one request at a time, and all requests as soon as one succeeds.
 func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -272,7 +272,7 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 		many()
 		before := l.net.dialled("127.0.0.1:8080")
 		many()
-		if n := l.net.dialled("127.0.0.1:8080") - before; n > 2 { // the last resort is waited for a while longer
+		if n := l.net.dialled("127.0.0.1:8080") - before; n > 2 { // a last-resort dial has a longer timeout
 			t.Errorf("20 requests at once dialled %d times", n)
 		}
 		l.net.mu.Lock()
@@ -280,26 +280,27 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 		l.net.mu.Unlock()
 		l.serve("127.0.0.1:8080", named("p"))
 		if got := l.get("/"); got.StatusCode != 200 {
-			t.Errorf("as soon as it is back: %d %q", got.StatusCode, got.body)
+			t.Errorf("after recovery: got %d %q, want 200", got.StatusCode, got.body)
 		}
 		if ok := many(); ok != 20 {
-			t.Errorf("then %d of 20 are answered", ok)
+			t.Errorf("after recovery: %d of 20 requests succeeded", ok)
 		}
 	})
 }
 
-// Over two agents, the one whose own origin is down tries it, if the whole farm is. One that does not know that refuses as before.
+// If the whole farm is down, a member agent tries its origin although that is down too. An older
+// agent refuses the hop.
 func TestLastResortOverAHop(t *testing.T) {
 	for _, tc := range []struct {
 		what, why string
-		another   bool // member of the farm is well, as www1 sees it
-		released  bool // www1 runs an agent that refuses whatever is down
+		another   bool // www1 sees another healthy member in the farm
+		released  bool // www1 runs an older agent, which refuses hops while its origin is down
 		status    int
 	}{
-		{"by its check alone", checkFailed, false, false, 200},
-		{"it has answered", "GET /health: 503", false, false, 503},
-		{"another one is there, it seems", checkFailed, true, false, 503},
-		{"an agent that knows nothing of that", checkFailed, false, true, 503},
+		{"the health check timed out", checkFailed, false, false, 200},
+		{"the health check got an error response", "GET /health: 503", false, false, 503},
+		{"another member looks healthy", checkFailed, true, false, 503},
+		{"an older agent", checkFailed, false, true, 503},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr)
@@ -330,23 +331,23 @@ func TestLastResortOverAHop(t *testing.T) {
 			}
 			if tc.another {
 				if got := l.sendTo("10.0.0.2:80", "10.0.0.1", request("GET", "/", hopFrom("front"))); got.Header.Get(hop.HeaderRefused) != hop.RefusedOrigin {
-					t.Errorf("%s, and it is asked all the same: %d %q", tc.what, got.StatusCode, got.body)
+					t.Errorf("%s, direct hop: got %d %q, want a refusal", tc.what, got.StatusCode, got.body)
 				}
 			}
 		})
 	}
 }
 
-// A member that fails at once looks idle. That its errors count as requests under way keeps it from drawing all others: at
-// the front (byError), and for nodes in what their agents say as well.
+// A member that fails quickly looks idle. Its errors count as requests in flight so that it does
+// not attract all traffic, both at the front (byError) and in the load that member agents report.
 func TestFastFailuresDrawFewRequests(t *testing.T) {
 	for _, tc := range []struct {
 		what        string
 		nodes       bool
 		chain       []string
-		least, most float64 // part of all requests that fail
+		least, most float64 // bounds for the fraction of failed requests
 	}{
-		{"physicals, without byError", false, []string{"byTraffic"}, 0.3, 1},
+		{"static servers, without byError", false, []string{"byTraffic"}, 0.3, 1},
 		{"physicals", false, []string{"byError 5s", "byTraffic"}, 0.001, 0.03},
 		{"nodes, whose agents count the errors", true, []string{"byTraffic"}, 0.001, 0.03},
 		{"nodes, with the default chain", true, candidacy.DefaultChain(), 0.001, 0.03},
@@ -377,7 +378,7 @@ func TestFastFailuresDrawFewRequests(t *testing.T) {
 	}
 }
 
-// worksOrFails takes 50 ms, or fails in one.
+// worksOrFails succeeds after 50 ms or fails after 1 ms.
 func worksOrFails(works bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if works {
@@ -392,7 +393,7 @@ func worksOrFails(works bool) http.HandlerFunc {
 func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
 func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
 
-// load has clients send requests to the front, one after the other, with little pauses.
+// load runs clients that each send sequential requests to the front, with short pauses.
 func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
 	var all, bad atomic.Int64
 	var wg sync.WaitGroup
@@ -412,8 +413,7 @@ func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
 	return float64(all.Load()), float64(bad.Load())
 }
 
-// Who is sent to a member itself is sent to where that can be asked, whatever the client's own scheme and port are; explain says
-// the same.
+// A redirect to a member uses the member's scheme and port, not the client's. Explain agrees.
 func TestRedirectsToMembers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()

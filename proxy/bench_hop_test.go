@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// newPlainHop is a plain whose front hands each request to an agent, with a limit, and the agent to its origin.
+// newPlainHop is like newPlain, but the front forwards each request to a member agent with a limit,
+// which forwards it to its origin.
 func newPlainHop(tb testing.TB, proof Proof) *plain {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
 		"Content-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
@@ -65,7 +66,7 @@ func newPlainHop(tb testing.TB, proof Proof) *plain {
 	return newPlainClient(tb, frontLn.Addr().String())
 }
 
-// listenAt listens at an address of loopback.
+// listenAt listens on a loopback address.
 func listenAt(tb testing.TB, addr string) net.Listener {
 	ln, err := net.Listen("tcp", addr+":0")
 	if err != nil {
@@ -75,18 +76,18 @@ func listenAt(tb testing.TB, addr string) net.Listener {
 	return ln
 }
 
-// On the path of a plain request over a hop, neither the front nor the agent allocates, although they tell one another
-// how busy they are.
+// Neither the front nor the member agent allocates for a plain request, although they exchange load
+// reports.
 func TestHopAllocatesNothing(t *testing.T) { testHopAllocatesNothing(t, nil) }
 
-// Nor do they if they sign what they say, as far as that is in our hands.
+// Signing the hop headers adds no allocations in this project's code.
 func TestSignedHopAllocatesNothing(t *testing.T) {
 	testHopAllocatesNothing(t, newKeyed("secret", enforce))
 }
 
 func testHopAllocatesNothing(t *testing.T, proof Proof) {
 	p := newPlainHop(t, proof)
-	info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random
+	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 		t.Errorf("a request allocates %v times", n)

@@ -16,8 +16,8 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// plain is a front with one physical behind it that answers every GET by the same 1 KiB, over real sockets on loopback,
-// and a client that has one connection to the front. Neither client nor physical allocates.
+// plain is a front, one static server that returns the same 1 KiB for every GET, and one client
+// connection, all on loopback. Neither the client nor the server allocates.
 type plain struct {
 	client  net.Conn
 	buf     []byte
@@ -66,7 +66,7 @@ func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	return newPlainClient(tb, ln.Addr().String())
 }
 
-// newPlainClient connects a client to a front, and learns how long the answer is.
+// newPlainClient connects a client to a front and measures the response length.
 func newPlainClient(tb testing.TB, front string) *plain {
 	c, err := net.Dial("tcp", front)
 	if err != nil {
@@ -114,10 +114,9 @@ func (p *plain) get(tb testing.TB) {
 	}
 }
 
-// On the path of a plain request nothing is allocated.
 func TestPlainGETAllocatesNothing(t *testing.T) {
 	p := newPlain(t, func(*Outcome) {})
-	info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random
+	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 		t.Errorf("a request allocates %v times", n)
@@ -131,7 +130,7 @@ func TestPlainGETAllocatesNothing(t *testing.T) {
 	}
 }
 
-// inHTTP2 returns what get is for a new connection of HTTP/2.
+// inHTTP2 returns the equivalent of p.get on a new HTTP/2 connection.
 func (p *plain) inHTTP2(t *testing.T) (get func()) {
 	c, err := net.Dial("tcp", p.client.RemoteAddr().String())
 	if err != nil {

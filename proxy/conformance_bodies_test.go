@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// digestOrigin is a web server in Go. It answers with a body of the size that is asked for, made of the digest of the
-// request's body, in one of several framings.
+// digestOrigin responds with a body of the requested size and framing, built from the digest of the
+// request body.
 func digestOrigin(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("X-Early") != "" {
 		_, _ = io.CopyN(io.Discard, r.Body, 1)
@@ -68,8 +68,8 @@ func digestBody(body []byte, size int) []byte {
 	return bytes.Repeat([]byte(d), size/len(d)+1)[:size]
 }
 
-// TestConformanceBodies has clients in Go ask an origin in Go for many things at once: each response must belong to its
-// request, in whole.
+// TestConformanceBodies sends many concurrent requests from net/http clients to a net/http origin.
+// Each response must be complete and match its request.
 func TestConformanceBodies(t *testing.T) {
 	_, _, front := frontOf(t, http.HandlerFunc(digestOrigin))
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4, DisableCompression: true}}
@@ -140,8 +140,8 @@ func checkDigest(client *http.Client, req *http.Request, what, trailer string, w
 	return nil
 }
 
-// TestConformanceEarlyResponses has an origin in Go refuse long bodies: the client reads why, and its next request is
-// answered.
+// TestConformanceEarlyResponses checks that a client receives the origin's early rejection of a
+// long body, and that its next request succeeds.
 func TestConformanceEarlyResponses(t *testing.T) {
 	_, _, front := frontOf(t, http.HandlerFunc(digestOrigin))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
@@ -163,7 +163,7 @@ func TestConformanceEarlyResponses(t *testing.T) {
 			t.Fatalf("request %d: %s %q, %v", i, res.Status, b, err)
 		}
 		if err := askDigest(client, front, random); err != nil {
-			t.Fatalf("behind request %d: %v", i, err)
+			t.Fatalf("after request %d: %v", i, err)
 		}
 	}
 }

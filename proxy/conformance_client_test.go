@@ -8,7 +8,7 @@ import (
 	"backhand/proxy"
 )
 
-// What the client does and sees, step by step.
+// Steps that the client performs or observes.
 
 // send writes bytes to the front.
 func send(text string) step {
@@ -25,7 +25,7 @@ func send(text string) step {
 	}
 }
 
-// reads reads a response in whole.
+// reads reads a complete response.
 func reads(status int, want ...check) step {
 	return func(k *talk) { k.Helper(); k.reads(status, untilClose, want) }
 }
@@ -42,7 +42,7 @@ func (k *talk) reads(status int, otherwise framing, want []check) {
 	k.holds(k.response, want)
 }
 
-// readsHead reads the head of a response; readsPart, readsRest or readsBreak tell about the body.
+// readsHead reads the response headers. Use readsPart, readsRest or readsBreak for the body.
 func readsHead(status int, want ...check) step {
 	return func(k *talk) {
 		k.Helper()
@@ -60,20 +60,20 @@ func (k *talk) readHead(status int, otherwise framing) {
 	k.response = m
 	if got := m.status(); got != status {
 		k.await(func() bool { return k.client.err != nil || len(k.client.in) > 0 })
-		k.Fatalf("the client reads %q %q, want %d; there is more: %s", m.start, m.fields, status, k.there())
+		k.Fatalf("got response %q %q, want %d; unread data: %s", m.start, m.fields, status, k.there())
 	}
 	if err := m.frame(otherwise); err != nil {
-		k.Fatalf("the response is %v", err)
+		k.Fatalf("invalid response: %v", err)
 	}
 	if otherwise == noBody || status < 200 || status == 204 || status == 304 {
 		m.kind = noBody
 	}
 	for _, broken := range lawsOfResponses(m, k.old) {
-		k.Errorf("the response %q %q breaks a law: %s", m.start, m.fields, broken)
+		k.Errorf("the response %q %q violates an invariant: %s", m.start, m.fields, broken)
 	}
 }
 
-// readsPart waits until the body has come as far as that.
+// readsPart waits until the body received so far is want.
 func readsPart(want string) step {
 	return func(k *talk) { k.Helper(); k.part(k.response, k.client, want) }
 }
@@ -87,7 +87,7 @@ func readsRest(want ...check) step {
 	}
 }
 
-// readsBreak waits until the response is broken off such that nobody can take it for complete.
+// readsBreak waits until the response is aborted in a way that cannot be mistaken for its end.
 func readsBreak(k *talk) { k.Helper(); k.broken(k.response, k.client) }
 
 // closes waits until the front has closed the connection.
@@ -96,7 +96,8 @@ func closes(k *talk) {
 	_ = k.ended(k.client)
 }
 
-// closesWell is closes with an orderly end: a reset might have cost the client the response (RFC 9112, section 9.6).
+// closesWell is like closes but requires a FIN, because a reset could discard the response (RFC
+// 9112, section 9.6).
 func closesWell(k *talk) {
 	k.Helper()
 	if err := k.ended(k.client); err != io.EOF {
@@ -104,7 +105,8 @@ func closesWell(k *talk) {
 	}
 }
 
-// stays proves that the connection can be used for another request, which is not mixed up with what was before.
+// stays checks that the connection can be reused and that the next request is not mixed up with
+// earlier data.
 func stays(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -113,8 +115,8 @@ func stays(k *talk) {
 	k.exchange("/on-the-same-connection")
 }
 
-// asAnnounced is for where the front may do either: it stays, or the response says that it does not (RFC 9112, section
-// 9.6).
+// asAnnounced checks that the connection stays open unless the response announced its closing (RFC
+// 9112, section 9.6).
 func asAnnounced(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -124,7 +126,7 @@ func asAnnounced(k *talk) {
 	k.exchange("/on-the-same-connection")
 }
 
-// endsWell is asAnnounced with an orderly end.
+// endsWell is like asAnnounced but does not accept a reset.
 func endsWell(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -134,16 +136,16 @@ func endsWell(k *talk) {
 	k.exchange("/on-the-same-connection")
 }
 
-// halfCloses ends what the client sends; it reads on.
+// halfCloses closes the client's sending side only.
 func halfCloses(k *talk) { _ = k.client.CloseWrite() }
 
 // hangsUp ends the client's connection with a reset.
 func hangsUp(k *talk) { k.client.reset() }
 
-// anotherClient makes another connection, for the steps that follow.
+// anotherClient opens a new client connection for the following steps.
 func anotherClient(k *talk) { k.Helper(); k.dial() }
 
-// stillNot is asAnnounced for where the origin is gone.
+// stillNot is like asAnnounced, for cases in which the origin is down.
 func stillNot(status int) step {
 	return func(k *talk) {
 		k.Helper()
@@ -156,7 +158,7 @@ func stillNot(status int) step {
 	}
 }
 
-// readsFinal reads a response behind any number of interim ones.
+// readsFinal skips any interim responses and reads the final one.
 func readsFinal(status int, want ...check) step {
 	return func(k *talk) {
 		k.Helper()
@@ -173,7 +175,7 @@ func readsFinal(status int, want ...check) step {
 	}
 }
 
-// getsNo2xx waits for the end of the connection, or for a refusal before it.
+// getsNo2xx waits for the connection to close, optionally after an error response.
 func getsNo2xx(k *talk) {
 	k.Helper()
 	k.await(func() bool { return len(k.client.in) > 0 || k.client.err != nil })
@@ -208,12 +210,12 @@ func byBytes(text string) step {
 	}
 }
 
-// listens waits for these bytes, behind a 101.
+// listens waits for the client to receive text after a 101 response.
 func listens(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.client, text) }
 }
 
-// with changes the site, restores undoes that.
+// with changes the site's settings.
 func with(change func(*proxy.Site)) step {
 	return func(k *talk) {
 		s := k.site
@@ -222,4 +224,5 @@ func with(change func(*proxy.Site)) step {
 	}
 }
 
+// restores undoes the changes of with.
 func restores(k *talk) { k.handler.SetSite(&k.site) }

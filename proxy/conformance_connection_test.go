@@ -11,15 +11,15 @@ import (
 
 // Connections: RFC 9112, section 9.
 var connectionRows = []row{
-	{"9112-9.3 a connection of HTTP/1.1 stays", steps{asks, answers(ok), reads(200), stays, stays}},
-	{"9112-9.3 a connection to the origin is used again", steps{
+	{"9112-9.3 an HTTP/1.1 connection stays open", steps{asks, answers(ok), reads(200), stays, stays}},
+	{"9112-9.3 an origin connection is reused", steps{
 		asks, answers(ok), reads(200), remember, asks, sameConnection, answers(ok), reads(200), stays,
 	}},
-	{"9112-9.3 it is used again behind a chunked response", steps{
+	{"9112-9.3 an origin connection is reused after a chunked response", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵"), reads(200), remember, asks, sameConnection,
 		answers(ok), reads(200), stays,
 	}},
-	{"9112-9.3 it is used again behind a 204, a 304 and a response to HEAD", steps{
+	{"9112-9.3 an origin connection is reused after 204, 304 and HEAD", steps{
 		asks, answers("HTTP/1.1 204 No Content↵↵"), reads(204), remember, asks, sameConnection,
 		answers("HTTP/1.1 304 Not Modified↵Content-Length: 9↵↵"), reads(304),
 		send("HEAD / HTTP/1.1↵Host: a↵↵"), sees("HEAD / HTTP/1.1"), sameConnection,
@@ -29,20 +29,20 @@ var connectionRows = []row{
 	{"9112-9.3 a connection of HTTP/1.0 is closed", steps{
 		send("GET / HTTP/1.0↵Host: a↵↵"), sees("GET / HTTP/1.1"), answers(ok), reads(200, content("ok")), closesWell,
 	}},
-	{"9112-9.3 a connection of HTTP/1.0 stays if it is asked for, as we are a gateway and no proxy", steps{
+	{"9112-9.3 a gateway honours HTTP/1.0 keep-alive", steps{
 		send("GET / HTTP/1.0↵Host: a↵Connection: Keep-Alive↵↵"), sees("GET / HTTP/1.1"), answers(ok),
 		reads(200, has("Connection: keep-alive")), stays,
 	}},
-	{"9112-9.3 close goes before keep-alive", steps{
+	{"9112-9.3 close overrides keep-alive", steps{
 		send("GET / HTTP/1.0↵Host: a↵Connection: keep-alive, close↵↵"), sees("GET / HTTP/1.1"), answers(ok), reads(200),
 		closesWell,
 	}},
-	{"9112-9.3 keep-alive goes not with a body until close", steps{
+	{"9112-9.3 a close-delimited body disables keep-alive", steps{
 		send("GET / HTTP/1.0↵Host: a↵Connection: keep-alive↵↵"), sees("GET / HTTP/1.1"), answers("HTTP/1.1 200 OK↵↵hello"),
 		originCloses,
 		reads(200, content("hello"), framed(untilClose)), closesWell,
 	}},
-	{"9112-9.3 keep-alive goes with a 204, a 304 and a response to HEAD, which have no body", steps{
+	{"9112-9.3 keep-alive works with 204, 304 and HEAD, which have no body", steps{
 		send("GET / HTTP/1.0↵Host: a↵Connection: keep-alive↵↵"), sees("GET / HTTP/1.1"), answers("HTTP/1.1 204 No Content↵↵"),
 		reads(204, has("Connection: keep-alive")),
 		send("GET / HTTP/1.0↵Host: a↵Connection: keep-alive↵↵"), sees("GET / HTTP/1.1"), answers("HTTP/1.1 304 Not Modified↵↵"),
@@ -50,47 +50,47 @@ var connectionRows = []row{
 		send("HEAD / HTTP/1.0↵Host: a↵Connection: keep-alive↵↵"), sees("HEAD / HTTP/1.1"), answers("HTTP/1.1 200 OK↵↵"),
 		readsToHEAD(200, has("Connection: keep-alive")), stays,
 	}},
-	{"9112-9.3 an origin that closes closes its own connection only", steps{
+	{"9112-9.3 closing the origin connection leaves the client connection open", steps{
 		asks, answers("HTTP/1.1 200 OK↵Connection: close↵Content-Length: 2↵↵ok"), reads(200), remember, asks, anotherConnection,
 		answers(ok), reads(200), stays,
 	}},
-	{"9112-9.3 a connection to an origin of HTTP/1.0 is not used again", steps{
+	{"9112-9.3 a connection to an HTTP/1.0 origin is not reused", steps{
 		asks, answers("HTTP/1.0 200 OK↵Content-Length: 2↵↵ok"), reads(200), remember, asks, anotherConnection, answers(ok),
 		reads(200), stays,
 	}},
-	{"9112-9.3 the rest of a body that nobody wants is read, or the connection closed", steps{
+	{"9112-9.3 an unread body is drained or the connection is closed", steps{
 		send("POST / HTTP/1.1↵Host: a↵Via: 1.1 " + pseudonym + "↵Content-Length: 5↵↵hello"), reads(508), asAnnounced,
 	}},
-	{"9112-9.3 the rest of a body that nobody wants is no request", steps{
+	{"9112-9.3 an unread body is not parsed as a request", steps{
 		send("POST / HTTP/1.1↵Host: a↵Via: 1.1 " + pseudonym + "↵Content-Length: 41↵↵GET /evil HTTP/1.1↵Host: a↵X: 12345↵↵"),
 		reads(508), asAnnounced,
 	}},
-	{"9112-9.3 an early response passes while the body still comes", steps{
+	{"9112-9.3 an early response is forwarded during the upload", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 1000000↵↵hello"), sees("POST / HTTP/1.1"), seesPart("hello"),
 		answers("HTTP/1.1 413 Too Large↵Content-Length: 2↵↵no"), reads(413, content("no")), hangsUp, seesBreak,
 	}},
-	{"9112-9.3 an early response of an origin that closes passes, too", steps{
+	{"9112-9.3 an early response is forwarded if the origin then closes", steps{
 		long(3<<20, func(b string) step {
 			return send("POST / HTTP/1.1↵Host: a↵Content-Length: " + length(b) + "↵↵" + b)
 		}), sees("POST / HTTP/1.1"),
 		answers("HTTP/1.1 413 Too Large↵Connection: close↵Content-Length: 2↵↵no"), originCloses, reads(413, content("no")),
 		hangsUp, forgets,
 	}},
-	{"9112-9.3 behind an early response the body may still come", steps{
+	{"9112-9.3 the upload may continue after an early response", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 100000↵↵hello"), sees("POST / HTTP/1.1"), seesPart("hello"),
 		answers("HTTP/1.1 403 No↵Content-Length: 2↵↵no"), reads(403), long(100000-5, send), forgets, asAnnounced,
 	}},
-	{"9112-9.3 behind an early response a malformed rest of the body ends the connection", steps{
+	{"9112-9.3 a malformed body after an early response closes the connection", steps{
 		send("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5↵hello↵"), sees("POST / HTTP/1.1"), seesPart("hello"),
 		answers("HTTP/1.1 403 No↵Content-Length: 2↵↵no"), reads(403), send("x↵" + smuggle), closes, forgets,
 	}},
-	{"9112-9.3 a connection with half a request on it is not used again", steps{
+	{"9112-9.3 a connection with an incomplete request is not reused", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 100000↵↵hello"), sees("POST / HTTP/1.1"), seesPart("hello"), remember,
 		answers("HTTP/1.1 403 No↵Content-Length: 2↵↵no"), reads(403), anotherClient, asks, anotherConnection, answers(ok),
 		reads(200),
 		back, hangsUp, seesBreak,
 	}},
-	{"9112-9.3 request and response may both go on", steps{
+	{"9112-9.3 request and response bodies may stream concurrently", steps{
 		send("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵4↵one,↵"), sees("POST / HTTP/1.1"), seesPart("one,"),
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵4↵ONE,↵"), readsHead(200), readsPart("ONE,"),
 		send("4↵two,↵"), seesPart("one,two,"), answers("4↵TWO,↵"), readsPart("ONE,TWO,"),
@@ -100,12 +100,12 @@ var connectionRows = []row{
 	{"9112-9.3.1 an idle connection that the origin closed is not used", steps{
 		asks, answers(ok), reads(200), originCloses, stays,
 	}},
-	{"9112-9.3.1 nor is it for what must not be sent twice", steps{
+	{"9112-9.3.1 a closed idle connection is not used for a non-idempotent request", steps{
 		asks, answers(ok), reads(200), originCloses,
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), answers(ok),
 		reads(200), stays,
 	}},
-	{"9112-9.3.1 nor one that the origin reset", steps{
+	{"9112-9.3.1 an idle connection that the origin reset is not used", steps{
 		asks, answers(ok), reads(200), originResets,
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), answers(ok),
 		reads(200), stays,
@@ -132,25 +132,25 @@ var connectionRows = []row{
 	{"9112-9.3.2 pipelined requests may be cut anywhere", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵↵GET /2 HT"), pipelined("/1"), send("TP/1.1↵Host: a↵↵"), pipelined("/2"), stays,
 	}},
-	{"9112-9.3.2 a malformed request behind a good one ends the connection after the answer", steps{
+	{"9112-9.3.2 a malformed pipelined request closes the connection after the earlier response", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵↵GET /2 HTTP/1.1↵Host : a↵↵GET /3 HTTP/1.1↵Host: a↵↵"), pipelined("/1"), reads(400),
 		closes,
 	}},
-	{"9112-9.3.2 what we answer ourselves comes in order, too", steps{
+	{"9112-9.3.2 locally generated responses keep the pipeline order", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵↵OPTIONS * HTTP/1.1↵Host: a↵↵GET /3 HTTP/1.1↵Host: a↵↵"), pipelined("/1"), reads(204),
 		pipelined("/3"), stays,
 	}},
-	{"9112-9.4 a client that waits keeps nobody else waiting", steps{
+	{"9112-9.4 a waiting client does not block other clients", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵↵"), sees("GET /1 HTTP/1.1"), remember, anotherClient, asks, answers(ok), reads(200),
 		stays,
 		back, answers(ok), reads(200), stays,
 	}},
-	{"9112-9.5 an idle connection is closed without a word", steps{
+	{"9112-9.5 an idle connection is closed without a response", steps{
 		with(func(s *proxy.Site) { s.KeepAlive = 50 * time.Millisecond }), anotherClient, asks, answers(ok), reads(200),
 		closesWell, restores,
 	}},
 
-	{"9112-9.5 a connection on which nothing comes is closed without a word", steps{
+	{"9112-9.5 an unused connection is closed without a response", steps{
 		with(func(s *proxy.Site) { s.KeepAlive, s.ClientHead = 50*time.Millisecond, 50*time.Millisecond }), anotherClient,
 		closesWell, restores,
 	}},
@@ -162,140 +162,140 @@ var connectionRows = []row{
 		send("GET / HTTP/1.1↵Host: a↵Connection: x,, CLOSE↵↵"), sees("GET / HTTP/1.1"), answers(ok),
 		reads(200, has("Connection: close")), closesWell,
 	}},
-	{"9112-9.6 requests behind close are not served", steps{
+	{"9112-9.6 requests after close are not served", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵Connection: close↵↵GET /2 HTTP/1.1↵Host: a↵↵"), sees("GET /1 HTTP/1.1"), answers(ok),
 		reads(200), closes,
 	}},
-	{"9112-9.6 close is for this connection, and not for the origin's", steps{
+	{"9112-9.6 the client's close does not apply to the origin connection", steps{
 		asks, answers(ok), reads(200), remember,
 		send("GET / HTTP/1.1↵Host: a↵Connection: close↵↵"), sees("GET / HTTP/1.1", hasNo("Connection")), sameConnection,
 		answers(ok), reads(200), closesWell,
 		anotherClient, asks, sameConnection, answers(ok), reads(200), stays,
 	}},
-	{"9112-9.6 a client that ends its side behind its last request gets its response", steps{
+	{"9112-9.6 a client that half-closes after its request gets the response", steps{
 		send("GET / HTTP/1.1↵Host: a↵Connection: close↵↵"), halfCloses, sees("GET / HTTP/1.1"), answers(ok),
 		reads(200, content("ok")), closesWell,
 	}},
-	{"9112-9.6 a client that ends its side behind its last body gets its response", steps{
+	{"9112-9.6 a client that half-closes after its body gets the response", steps{
 		send("POST / HTTP/1.1↵Host: a↵Connection: close↵Content-Length: 5↵↵hello"), halfCloses,
 		sees("POST / HTTP/1.1", content("hello")),
 		answers(ok), reads(200), closesWell,
 	}},
-	{"9112-9.6 a client of HTTP/1.0 that ends its side gets its response", steps{
+	{"9112-9.6 an HTTP/1.0 client that half-closes gets the response", steps{
 		send("GET / HTTP/1.0↵Host: a↵↵"), halfCloses, sees("GET / HTTP/1.1"), answers(ok), reads(200, content("ok")),
 		closesWell,
 	}},
-	{"9112-9.6 a client that ends its side behind its last request gets all pipelined responses", steps{
+	{"9112-9.6 a client that half-closes gets all pipelined responses", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵↵GET /2 HTTP/1.1↵Host: a↵Connection: close↵↵"), halfCloses, pipelined("/1"),
 		pipelined("/2"), closesWell,
 	}},
-	{"9112-9.6 a client that goes away while it waits ends the request", steps{
+	{"9112-9.6 a client that disconnects while it waits ends the request", steps{
 		send("GET / HTTP/1.1↵Host: a↵↵"), sees("GET / HTTP/1.1"), hangsUp, seesEnd,
 	}},
-	{"9112-9.6 a client that goes away while the origin pauses ends the response", steps{
+	{"9112-9.6 a client that disconnects while the origin pauses ends the response", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 1000↵↵hello"), readsHead(200), readsPart("hello"), hangsUp, seesEnd,
 	}},
-	{"9112-9.6 a client that goes away while the origin pauses in a long response ends it", steps{
+	{"9112-9.6 a client that disconnects while the origin pauses in a long response ends it", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 1000000↵↵hello"), readsHead(200), readsPart("hello"), hangsUp, seesEnd,
 	}},
-	{"9112-9.6 a client that goes away while the origin pauses between chunks ends the response", steps{
+	{"9112-9.6 a client that disconnects while the origin pauses between chunks ends the response", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"), readsHead(200), readsPart("hello"), hangsUp,
 		seesEnd,
 	}},
-	{"9112-9.6 a client that goes away while it reads ends the response", steps{
+	{"9112-9.6 a client that disconnects while it reads ends the response", steps{
 		asks, answersWithoutEnd("HTTP/1.1 200 OK↵Content-Length: 1000000000000↵↵"), readsHead(200), hangsUp, seesEnd,
 	}},
-	{"9112-9.6 a refusal can be read though a long body is under way", steps{
+	{"9112-9.6 a rejection is readable during a long upload", steps{
 		long(1<<20, func(b string) step {
 			return send("POST / HTTP/1.1↵Host: a↵Via: 1.1 " + pseudonym + "↵Content-Length: " + length(b) + "↵↵" + b)
 		}),
 		reads(508), endsWell,
 	}},
-	{"9112-9.6 a refusal of a malformed head can be read though a long body is under way", steps{
+	{"9112-9.6 a rejection of malformed headers is readable during a long upload", steps{
 		long(1<<20, func(b string) step {
 			return send("POST / HTTP/1.1↵Host : a↵Content-Length: " + length(b) + "↵↵" + b)
 		}), reads(400), closesWell,
 	}},
 }
 
-// pipelined is a GET that was sent already, among others.
+// pipelined handles a GET that the client has already sent in a pipeline.
 func pipelined(path string) step {
 	return all(sees("GET "+path+" HTTP/1.1"), answers("HTTP/1.1 200 OK↵Content-Length: "+length(path)+"↵↵"+path), reads(200, content(path)))
 }
 
-// Responses that are no answer to what was asked: RFC 9112, sections 9.2, 6.3 and 11.
+// Responses that do not belong to the request: RFC 9112, sections 9.2, 6.3 and 11.
 var desyncRows = []row{
-	{"9112-9.2 of two responses in one piece only the first is one", steps{
+	{"9112-9.2 only the first of two responses in one write is used", steps{
 		asks, answers(ok + "HTTP/1.1 200 OK↵Content-Length: 5↵↵evil!"), reads(200, content("ok")), remember,
 		asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-9.2 nor is the second one for another client", steps{
+	{"9112-9.2 an extra response does not reach another client", steps{
 		asks, answers(ok + "HTTP/1.1 200 OK↵Content-Length: 5↵↵evil!"), reads(200, content("ok")), remember,
 		anotherClient, asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-9.2 a response on an idle connection answers nothing", steps{
+	{"9112-9.2 a response on an idle connection is discarded", steps{
 		asks, answers(ok), reads(200), addsUnasked("HTTP/1.1 200 OK↵Content-Length: 5↵↵evil!"), remember,
 		asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-9.2 nor does it answer what must not be sent twice", steps{
+	{"9112-9.2 a response on an idle connection is not used for a non-idempotent request", steps{
 		asks, answers(ok), reads(200), addsUnasked("HTTP/1.1 200 OK↵Content-Length: 5↵↵evil!"), remember,
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), anotherConnection,
 		answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-9.2 a 408 before an idle connection is closed is for nobody", steps{
+	{"9112-9.2 a 408 on an idle connection is discarded", steps{
 		asks, answers(ok), reads(200), addsUnasked("HTTP/1.1 408 Request Timeout↵Connection: close↵Content-Length: 0↵↵"),
 		originCloses,
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), answers(ok),
 		reads(200, content("ok")), stays,
 	}},
-	{"9112-9.2 an interim response on an idle connection is for nobody", steps{
+	{"9112-9.2 an interim response on an idle connection is discarded", steps{
 		asks, answers(ok), reads(200), addsUnasked("HTTP/1.1 103 Early Hints↵Link: </evil>↵↵"), asks, answers(ok), reads(200),
 		stays,
 	}},
-	{"9112-9.2 half a head on an idle connection is for nobody", steps{
+	{"9112-9.2 partial headers on an idle connection are discarded", steps{
 		asks, answers(ok), reads(200), addsUnasked("HTTP/1.1 200 OK↵X-Evil: "), asks, answers(ok), reads(200, hasNo("X-Evil")),
 		stays,
 	}},
-	{"9112-9.2 an interim response behind the final one is for nobody", steps{
+	{"9112-9.2 an interim response after the final one is discarded", steps{
 		asks, answers(ok + "HTTP/1.1 103 Early Hints↵Link: </evil>↵↵"), reads(200), asks, answers(ok), reads(200), stays,
 	}},
-	{"9112-6.3 bytes behind a response's length are no part of it", steps{
+	{"9112-6.3 bytes beyond Content-Length are discarded", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 5↵↵hello, world"), reads(200, content("hello")), remember, asks,
 		anotherConnection, answers(ok), reads(200), stays,
 	}},
-	{"9112-6.3 bytes behind the last chunk are no part of it", steps{
+	{"9112-6.3 bytes after the last chunk are discarded", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵" + ok), reads(200, content("hello")), remember,
 		asks, anotherConnection,
 		answers(ok), reads(200), stays,
 	}},
-	{"9112-6.3 a body in a response to HEAD is none, and no answer", steps{
+	{"9112-6.3 a body in a response to HEAD is discarded", steps{
 		send("HEAD / HTTP/1.1↵Host: a↵↵"), sees("HEAD / HTTP/1.1"),
 		answers("HTTP/1.1 200 OK↵Content-Length: 40↵↵HTTP/1.1 200 OK↵Content-Length: 4↵↵evil"),
 		readsToHEAD(200), remember, asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-6.3 a body in a 204 is none, and no answer", steps{
+	{"9112-6.3 a body in a 204 is discarded", steps{
 		asks, answers("HTTP/1.1 204 No Content↵↵HTTP/1.1 200 OK↵Content-Length: 4↵↵evil"), reads(204), remember,
 		asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-6.3 a body in a 304 is none, and no answer", steps{
+	{"9112-6.3 a body in a 304 is discarded", steps{
 		asks, answers("HTTP/1.1 304 Not Modified↵Content-Length: 40↵↵HTTP/1.1 200 OK↵Content-Length: 4↵↵evil"), reads(304),
 		remember,
 		asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-6.3 a body in a 204 that comes later is none, and no answer", steps{
+	{"9112-6.3 a late body after a 204 is discarded", steps{
 		asks, answers("HTTP/1.1 204 No Content↵↵"), reads(204), addsUnasked("HTTP/1.1 200 OK↵Content-Length: 4↵↵evil"),
 		remember,
 		asks, anotherConnection, answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9112-6.3 a 204 with a length is not trusted on", steps{
+	{"9112-6.3 a connection is not reused after a 204 with Content-Length", steps{
 		asks, answers("HTTP/1.1 204 No Content↵Content-Length: 4↵↵"), reads(204), remember, asks, anotherConnection,
 		answers(ok), reads(200), stays,
 	}},
-	{"9112-6.3 a 204 with a coding is not trusted on", steps{
+	{"9112-6.3 a connection is not reused after a 204 with Transfer-Encoding", steps{
 		asks, answers("HTTP/1.1 204 No Content↵Transfer-Encoding: chunked↵↵"), reads(204), remember, asks, anotherConnection,
 		answers(ok), reads(200), stays,
 	}},
-	{"9112-6.3 a 502 is no answer to the next request", steps{
+	{"9112-6.3 a 502 does not affect the next request", steps{
 		asks, answers("HTTP/1.1 200 OK↵X Y: 1↵↵" + ok), reads(502), seesEnd, remember, anotherClient, asks, anotherConnection,
 		answers(ok), reads(200), stays,
 	}},
@@ -306,29 +306,29 @@ var desyncRows = []row{
 		returns("HTTP/1.1 302 Found↵Location: /%0d%0aSet-Cookie:%20a=b↵Content-Length: 0↵↵", 302,
 			has("Location: /%0d%0aSet-Cookie:%20a=b"), hasNo("Set-Cookie")),
 	}},
-	{"9112-11.2 a field with an underscore passes for no other", steps{
+	{"9112-11.2 a header with an underscore cannot impersonate another", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X_Forwarded_For: 1.2.3.4↵X-Forwarded_Proto: https↵X_Real_IP: 1.2.3.4↵↵", "GET / HTTP/1.1",
 			hasNo("X_Forwarded_For", "X-Forwarded_Proto", "X_Real_IP")),
 	}},
-	{"9112-11.2 a length with underscores is no length", steps{
+	{"9112-11.2 Content-Length spelled with an underscore does not frame the body", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content_Length: 40↵↵GET /2 HTTP/1.1↵Host: a↵↵"), sees("POST / HTTP/1.1", content("")),
 		answers(ok), reads(200),
 		pipelined("/2"), stays,
 	}},
-	{"9112-11.2 what the client says of its past does not pass", steps{
+	{"9112-11.2 forwarding headers from the client are not trusted", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X-Forwarded-For: 1.2.3.4↵Forwarded: for=1.2.3.4↵X-Real-IP: 1.2.3.4↵X-Forwarded-Host: evil↵X-Forwarded-Port: 1↵↵", "GET / HTTP/1.1",
 			has("X-Forwarded-For: 127.0.0.1", "X-Forwarded-Host: a", "X-Forwarded-Port: 80"), hasNo("X-Real-IP")),
 	}},
-	{"9112-11.2 a request behind the body of a GET is a request of its own", steps{
+	{"9112-11.2 a request after the body of a GET is a separate request", steps{
 		send("GET /1 HTTP/1.1↵Host: a↵Content-Length: 5↵↵helloGET /2 HTTP/1.1↵Host: a↵↵"),
 		sees("GET /1 HTTP/1.1", content("hello")), answers(ok), reads(200),
 		pipelined("/2"), stays,
 	}},
-	{"9112-11.2 a request in the body of a GET is none", steps{
+	{"9112-11.2 a request inside the body of a GET is not parsed", steps{
 		forwards("GET /1 HTTP/1.1↵Host: a↵Content-Length: 34↵↵GET /evil HTTP/1.1↵Host: evil↵↵", "GET /1 HTTP/1.1",
 			content("GET /evil HTTP/1.1\r\nHost: evil\r\n\r\n")),
 	}},
-	{"9112-11.2 a hop that we do not believe goes nowhere", steps{
+	{"9112-11.2 an untrusted hop is not forwarded", steps{
 		send("GET / HTTP/1.1↵Host: a↵Backhand-Hop: v1 x web 1.2.3.4 http↵↵"), reads(421), asAnnounced,
 	}},
 }
@@ -347,7 +347,7 @@ func bytesOf(n int) string {
 	return string(b)
 }
 
-// chunksOf is a text in chunks of several sizes, without the last chunk.
+// chunksOf encodes s in chunks of various sizes, without the last chunk.
 func chunksOf(s string) string {
 	var out []byte
 	for i := 0; len(s) > 0; i++ {

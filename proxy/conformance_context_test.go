@@ -20,23 +20,23 @@ var contextRows = []row{
 		answers("HTTP/1.1 100 Continue↵↵"), reads(100),
 		send("5↵hello↵0↵↵"), seesRest(content("hello")), answers(ok), reads(200), stays,
 	}},
-	{"9110-10.1.1 the head is handed on before there is a body", steps{
+	{"9110-10.1.1 headers are forwarded before the body arrives", steps{
 		send(expects), sees("POST / HTTP/1.1"), hangsUp, seesBreak,
 	}},
 	{"9110-10.1.1 an origin may refuse the body", steps{
 		send(expects), sees("POST / HTTP/1.1"), answers("HTTP/1.1 417 No↵Content-Length: 2↵↵no"), reads(417, content("no")),
 		hangsUp, seesBreak,
 	}},
-	{"9110-10.1.1 where an origin refused the body no other request is sent", steps{
+	{"9110-10.1.1 an origin connection is not reused after the body was refused", steps{
 		send(expects), sees("POST / HTTP/1.1"), answers("HTTP/1.1 417 No↵Content-Length: 2↵↵no"), reads(417), remember,
 		anotherClient, asks, anotherConnection, answers(ok), reads(200), back, hangsUp, seesBreak,
 	}},
-	{"9110-10.1.1 a body that comes all the same is no request", steps{
+	{"9110-10.1.1 a body sent despite a refusal is not parsed as a request", steps{
 		send("POST / HTTP/1.1↵Host: a↵Expect: 100-continue↵Content-Length: 41↵↵"), sees("POST / HTTP/1.1"),
 		answers("HTTP/1.1 417 No↵Content-Length: 2↵↵no"), reads(417), send("GET /evil HTTP/1.1↵Host: a↵X: 12345↵↵"), forgets,
 		asAnnounced,
 	}},
-	{"9110-10.1.1 a value that only ends like it is another expectation", steps{
+	{"9110-10.1.1 a value that merely ends in 100-continue is another expectation", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Expect: y 100-continue↵Content-Length: 5↵↵hello", "POST / HTTP/1.1",
 			has("Expect: y 100-continue"), content("hello")),
 	}},
@@ -52,7 +52,7 @@ var contextRows = []row{
 		send(expects), sees("POST / HTTP/1.1"), send("hello"), seesRest(content("hello")),
 		answers("HTTP/1.1 100 Continue↵↵" + ok), reads(100), reads(200), stays,
 	}},
-	{"9110-10.1.1 a value in another case is the same", steps{
+	{"9110-10.1.1 the expectation is case-insensitive", steps{
 		send("POST / HTTP/1.1↵Host: a↵Expect: 100-Continue↵Content-Length: 5↵↵"), sees("POST / HTTP/1.1"),
 		answers("HTTP/1.1 100 Continue↵↵"), reads(100), send("hello"), seesRest(content("hello")), answers(ok), reads(200),
 		stays,
@@ -62,17 +62,17 @@ var contextRows = []row{
 		sees("POST / HTTP/1.1", hasNo("Expect"), content("hello")),
 		answers(ok), reads(200), closes,
 	}},
-	{"9110-10.1.1 other expectations are the origin's business", steps{
+	{"9110-10.1.1 other expectations are left to the origin", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Expect: more↵Content-Length: 5↵↵hello", "POST / HTTP/1.1", has("Expect: more"),
 			content("hello")),
 	}},
 	{"9110-10.1.1 an expectation without a body waits for nothing", steps{
 		send("GET / HTTP/1.1↵Host: a↵Expect: 100-continue↵↵"), sees("GET / HTTP/1.1"), answers(ok), reads(200), stays,
 	}},
-	{"9110-10.1.1 nothing is expected that the client does not", steps{
+	{"9110-10.1.1 Expect is not added", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello", "POST / HTTP/1.1", hasNo("Expect"), content("hello")),
 	}},
-	{"9110-10.1.1 a response of ours comes without the body that is expected", steps{
+	{"9110-10.1.1 a local response does not wait for the expected body", steps{
 		send("POST / HTTP/1.1↵Host: a↵Via: 1.1 " + pseudonym + "↵Expect: 100-continue↵Content-Length: 5↵↵"), reads(508),
 		hangsUp,
 	}},
@@ -80,13 +80,13 @@ var contextRows = []row{
 		forwards("GET / HTTP/1.1↵Host: a↵From: a@b↵Referer: http://b/c?d↵User-Agent: x/1 (y; z)↵↵", "GET / HTTP/1.1",
 			has("From: a@b", "Referer: http://b/c?d", "User-Agent: x/1 (y; z)")),
 	}},
-	{"9110-10.1.4 TE: trailers is asked anew, with its connection option", steps{
+	{"9110-10.1.4 TE: trailers is forwarded with its connection option", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵TE: deflate;q=0.5, Trailers↵Connection: TE↵↵", "GET / HTTP/1.1", has("TE: trailers")),
 	}},
-	{"9110-10.1.4 codings that only the client takes are not asked for", steps{
+	{"9110-10.1.4 other TE codings are not forwarded", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵TE: gzip, deflate;q=0.5↵Connection: TE↵↵", "GET / HTTP/1.1", hasNo("TE")),
 	}},
-	{"9110-10.1.4 trailers with a weight are no trailers", steps{
+	{"9110-10.1.4 TE: trailers with a weight is ignored", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵TE: trailersx↵Connection: TE↵↵", "GET / HTTP/1.1", hasNo("TE")),
 	}},
 	{"9110-10.2.1 Allow passes", steps{
@@ -111,9 +111,9 @@ const expects = "POST / HTTP/1.1↵Host: a↵Expect: 100-continue↵Content-Leng
 
 // Status codes: RFC 9110, section 15.
 var statusRows = []row{
-	{"9110-15 codes that nobody knows pass", steps{returns("HTTP/1.1 299 Odd↵Content-Length: 3↵↵odd", 299, content("odd"))}},
-	{"9110-15 codes of clients pass", steps{returns("HTTP/1.1 499 Odd↵Content-Length: 3↵↵odd", 499, content("odd"))}},
-	{"9110-15 codes of servers pass", steps{returns("HTTP/1.1 599 Odd↵Content-Length: 3↵↵odd", 599, content("odd"))}},
+	{"9110-15 unknown status codes pass", steps{returns("HTTP/1.1 299 Odd↵Content-Length: 3↵↵odd", 299, content("odd"))}},
+	{"9110-15 unknown 4xx codes pass", steps{returns("HTTP/1.1 499 Odd↵Content-Length: 3↵↵odd", 499, content("odd"))}},
+	{"9110-15 unknown 5xx codes pass", steps{returns("HTTP/1.1 599 Odd↵Content-Length: 3↵↵odd", 599, content("odd"))}},
 	{"9110-15 codes below 100 are 502", steps{distrusts("HTTP/1.1 099 Odd↵Content-Length: 0↵↵")}},
 	{"9110-15.2 interim responses pass, each", steps{
 		asks, answers("HTTP/1.1 102 Processing↵↵"), reads(102), answers("HTTP/1.1 103 Early Hints↵Link: </a>↵↵"),
@@ -121,11 +121,11 @@ var statusRows = []row{
 		answers("HTTP/1.1 103 Early Hints↵Link: </b>↵Link: </c>↵↵"), reads(103, has("Link: </b>", "Link: </c>")), answers(ok),
 		reads(200, content("ok"), hasNo("Link")), stays,
 	}},
-	{"9110-15.2 interim responses in one piece with the final one pass", steps{
+	{"9110-15.2 interim responses in the same write as the final one pass", steps{
 		asks, answers("HTTP/1.1 102 Processing↵↵HTTP/1.1 103 Early Hints↵Link: </a>↵↵" + ok), reads(102),
 		reads(103, has("Link: </a>")), reads(200), stays,
 	}},
-	{"9110-15.2 interim responses that nobody knows pass", steps{
+	{"9110-15.2 unknown interim responses pass", steps{
 		asks, answers("HTTP/1.1 199 Odd↵X: 1↵↵" + ok), reads(199, has("X: 1")), reads(200), stays,
 	}},
 	{"9110-15.2 interim responses do not reach HTTP/1.0", steps{
@@ -133,12 +133,12 @@ var statusRows = []row{
 		answers("HTTP/1.1 100 Continue↵↵HTTP/1.1 103 Early Hints↵Link: </a>↵↵" + ok),
 		reads(200, content("ok"), hasNo("Link")), closes,
 	}},
-	{"9110-15.2 interim responses come before one to HEAD", steps{
+	{"9110-15.2 interim responses may precede a response to HEAD", steps{
 		send("HEAD / HTTP/1.1↵Host: a↵↵"), sees("HEAD / HTTP/1.1"),
 		answers("HTTP/1.1 103 Early Hints↵Link: </a>↵↵HTTP/1.1 200 OK↵Content-Length: 5↵↵"),
 		reads(103), readsToHEAD(200), stays,
 	}},
-	{"9110-15.2 there is an end to interim responses", steps{
+	{"9110-15.2 the number of interim responses is limited", steps{
 		asks, answersInBackground(strings.Repeat("HTTP/1.1 103 Early Hints↵Link: </a>↵↵", 5000)), readsFinal(502), seesEnd,
 		asAnnounced,
 	}},
@@ -148,7 +148,7 @@ var statusRows = []row{
 	{"9110-15.2 an interim response and then nothing is 502", steps{
 		asks, answers("HTTP/1.1 103 Early Hints↵Link: </a>↵↵"), reads(103), originCloses, reads(502), asAnnounced,
 	}},
-	{"9110-15.2 a malformed response behind an interim one is 502", steps{
+	{"9110-15.2 a malformed response after an interim one is 502", steps{
 		asks, answers("HTTP/1.1 103 Early Hints↵Link: </a>↵↵HTTP/1.1 200 OK↵X Y: 1↵↵"), reads(103), reads(502), seesEnd,
 		asAnnounced,
 	}},
@@ -171,17 +171,17 @@ var statusRows = []row{
 		returns("HTTP/1.1 307 Temporary Redirect↵Location: /elsewhere↵Content-Length: 2↵↵go", 307, has("Location: /elsewhere"),
 			content("go")),
 	}},
-	{"9110-15.4.5 a 304 has no body, and keeps its fields", steps{
+	{"9110-15.4.5 a 304 has no body, and keeps its headers", steps{
 		returns("HTTP/1.1 304 Not Modified↵Cache-Control: a↵Content-Location: b↵Date: Tue, 15 Nov 1994 08:12:31 GMT↵ETag: c↵Expires: d↵Vary: e↵↵", 304,
 			has("Cache-Control: a", "Content-Location: b", "Date: Tue, 15 Nov 1994 08:12:31 GMT", "ETag: c", "Expires: d", "Vary: e")),
 	}},
-	{"9110-15.5 errors of clients pass as they are", steps{
+	{"9110-15.5 4xx responses pass unchanged", steps{
 		returns("HTTP/1.1 404 Gone Fishing↵Content-Length: 2↵↵no", 404, content("no")),
 	}},
-	{"9110-15.5.8 a 407 passes without what was for the next hop", steps{
+	{"9110-15.5.8 a 407 passes without its hop-by-hop headers", steps{
 		returns("HTTP/1.1 407 No↵Proxy-Authenticate: Basic↵Content-Length: 0↵↵", 407, hasNo("Proxy-Authenticate")),
 	}},
-	{"9110-15.5.9 a client that does not finish its head gets 408, and nobody hears of it", steps{
+	{"9110-15.5.9 incomplete request headers get 408 and are not forwarded", steps{
 		with(func(s *proxy.Site) { s.ClientHead = 50 * time.Millisecond }), anotherClient,
 		send("GET / HTTP/1.1↵Host: a↵"), getsTimeout, restores,
 	}},
@@ -193,16 +193,16 @@ var statusRows = []row{
 	{"9110-15.5.15 a target beyond the limit is 414", steps{
 		refuses(414, "GET /"+strings.Repeat("a", 20<<10)+" HTTP/1.1↵Host: a↵↵"),
 	}},
-	{"9110-15.6 errors of servers pass as they are", steps{
+	{"9110-15.6 5xx responses pass unchanged", steps{
 		returns("HTTP/1.1 500 Oh↵X: 1↵Content-Length: 2↵↵no", 500, has("X: 1"), content("no")),
 	}},
-	{"9110-15.6.2 a method longer than any is 501", steps{refuses(501, strings.Repeat("M", 65)+" / HTTP/1.1↵Host: a↵↵")}},
+	{"9110-15.6.2 an overlong method is 501", steps{refuses(501, strings.Repeat("M", 65)+" / HTTP/1.1↵Host: a↵↵")}},
 	{"9110-15.6.3 no connection to the origin is 502", steps{
 		originIsGone, send("GET / HTTP/1.1↵Host: a↵↵"), reads(502, dated), stillNot(502),
 	}},
 	{"9110-15.6.3 an origin that closes without an answer is 502", steps{asks, originCloses, reads(502), asAnnounced}},
 	{"9110-15.6.3 an origin that resets the connection is 502", steps{asks, originResets, reads(502), asAnnounced}},
-	{"9110-15.6.3 an origin that closes within the head is 502", steps{
+	{"9110-15.6.3 an origin that closes within the header section is 502", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Le"), originCloses, reads(502), asAnnounced,
 	}},
 	{"9110-15.6.5 an origin that does not answer in time is 504", steps{

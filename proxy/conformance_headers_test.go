@@ -2,13 +2,13 @@ package proxy_test
 
 import "strings"
 
-// Fields on their way: RFC 9110, sections 5 and 6.
+// Header forwarding: RFC 9110, sections 5 and 6.
 var fieldRows = []row{
-	{"9110-5.1 unknown fields pass in requests", steps{
+	{"9110-5.1 unknown headers pass in requests", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X-New: 1↵9!#$%&'*+-.^_`|~: 2↵↵", "GET / HTTP/1.1",
 			has("X-New: 1", "9!#$%&'*+-.^_`|~: 2")),
 	}},
-	{"9110-5.1 unknown fields pass in responses", steps{
+	{"9110-5.1 unknown headers pass in responses", steps{
 		returns("HTTP/1.1 200 OK↵X-New: 1↵9!#$%&'*+-.^_`|~: 2↵Content-Length: 0↵↵", 200,
 			has("X-New: 1", "9!#$%&'*+-.^_`|~: 2")),
 	}},
@@ -25,21 +25,21 @@ var fieldRows = []row{
 	{"9110-5.3 Cookie lines pass", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Cookie: a=1; b=2↵↵", "GET / HTTP/1.1", has("Cookie: a=1; b=2")),
 	}},
-	{"9110-5.4 a request head of 60 KiB passes", steps{
+	{"9110-5.4 a request header section of 60 KiB passes", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X: "+strings.Repeat("x", 60<<10)+"↵↵", "GET / HTTP/1.1",
 			has("X: "+strings.Repeat("x", 60<<10))),
 	}},
-	{"9110-5.4 a response head of 60 KiB passes", steps{
+	{"9110-5.4 a response header section of 60 KiB passes", steps{
 		returns("HTTP/1.1 200 OK↵Content-Length: 0↵X: "+strings.Repeat("x", 60<<10)+"↵↵", 200,
 			has("X: "+strings.Repeat("x", 60<<10))),
 	}},
-	{"9110-5.4 a request head beyond the limit is refused with 431", steps{
+	{"9110-5.4 a request header section beyond the limit is refused with 431", steps{
 		refuses(431, "GET / HTTP/1.1↵Host: a↵X: "+strings.Repeat("x", 64<<10)+"↵↵"),
 	}},
-	{"9110-5.4 more fields than the limit are refused with 431", steps{
+	{"9110-5.4 more headers than the limit are refused with 431", steps{
 		refuses(431, "GET / HTTP/1.1↵Host: a↵"+strings.Repeat("X: 1↵", 128)+"↵"),
 	}},
-	{"9110-5.4 a response head beyond the limit is 502", steps{
+	{"9110-5.4 a response header section beyond the limit is 502", steps{
 		asks, answersInBackground("HTTP/1.1 200 OK↵Content-Length: 0↵X: " + strings.Repeat("x", 300<<10) + "↵↵"), reads(502),
 		seesEnd, asAnnounced,
 	}},
@@ -66,7 +66,7 @@ var fieldRows = []row{
 		forwards("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵Trailer: X-Sum↵↵5↵hello↵0↵X-Sum: 42↵X-Sum: 43↵↵", "POST / HTTP/1.1",
 			content("hello"), hasTrailers("X-Sum: 42", "X-Sum: 43"), framed(chunked)),
 	}},
-	{"9110-6.5 trailers of a response pass to those who take them", steps{
+	{"9110-6.5 response trailers pass to clients that accept them", steps{
 		send("GET / HTTP/1.1↵Host: a↵TE: trailers↵Connection: TE↵↵"), sees("GET / HTTP/1.1", has("TE: trailers")),
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵Trailer: X-Sum↵↵5↵hello↵0↵X-Sum: 42↵↵"),
 		reads(200, content("hello"), hasTrailers("X-Sum: 42"), framed(chunked)), stays,
@@ -76,12 +76,12 @@ var fieldRows = []row{
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵X-Sum: 42↵↵"),
 		reads(200, content("hello"), hasTrailers("X-Sum: 42")), stays,
 	}},
-	{"9110-6.5 trailers behind an empty body pass", steps{
+	{"9110-6.5 trailers after an empty body pass", steps{
 		send("GET / HTTP/1.1↵Host: a↵TE: trailers↵Connection: TE↵↵"), sees("GET / HTTP/1.1"),
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵Trailer: Grpc-Status↵↵0↵Grpc-Status: 0↵↵"),
 		reads(200, content(""), hasTrailers("Grpc-Status: 0")), stays,
 	}},
-	{"9110-6.5.1 trailers of a request are not merged into its head", steps{
+	{"9110-6.5.1 trailers of a request are not merged into its header section", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5↵hello↵0↵X-Sum: 42↵↵", "POST / HTTP/1.1",
 			content("hello"),
 			check{true, "no X-Sum in the head", func(m *message) (any, bool) { return m.fields, m.values("X-Sum") == nil }}),
@@ -100,7 +100,7 @@ var fieldRows = []row{
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵X-Sum: 42↵↵"),
 		reads(200, content("hello"), hasNo("X-Sum")),
 	}},
-	{"9110-6.5.2 TE: trailers is asked of the origin only if the client did", steps{
+	{"9110-6.5.2 TE: trailers is sent to the origin only if the client sent it", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵↵", "GET / HTTP/1.1", hasNo("TE")),
 	}},
 	{"9110-6.6.1 a Date is added where the origin has none", steps{returns(ok, 200, dated)}},
@@ -117,8 +117,8 @@ var fieldRows = []row{
 		returns("HTTP/1.1 200 OK↵Date: Tue, 15 Nov 1994 08:12:31 GMT↵Content-Length: 0↵↵", 200,
 			has("Date: Tue, 15 Nov 1994 08:12:31 GMT")),
 	}},
-	{"9110-6.6.1 what we answer ourselves has a Date", steps{send("CONNECT a:443 HTTP/1.1↵Host: a:443↵↵"), reads(405, dated)}},
-	{"9110-6.6.1 our answer to what is malformed has a Date", steps{send("GET / HTTP/1.1↵↵"), reads(400, dated), closes}},
+	{"9110-6.6.1 a local response has a Date", steps{send("CONNECT a:443 HTTP/1.1↵Host: a:443↵↵"), reads(405, dated)}},
+	{"9110-6.6.1 the response to a malformed request has a Date", steps{send("GET / HTTP/1.1↵↵"), reads(400, dated), closes}},
 	{"9110-6.6.1 our answer to OPTIONS has a Date", steps{
 		send("OPTIONS * HTTP/1.1↵Host: a↵↵"), reads(204, dated), asAnnounced,
 	}},
@@ -133,20 +133,20 @@ const forbiddenTrailers = "Content-Length: 5↵Transfer-Encoding: chunked↵Host
 	"If-Match: x↵Content-Type: text/evil↵Content-Encoding: gzip↵Content-Range: bytes 0-1/2↵Via: 1.1 x↵Forwarded: for=1.2.3.4↵" +
 	"X-Forwarded-For: 1.2.3.4↵X_Forwarded_For: 1.2.3.4↵Backhand-Load: 1↵Backhand-Proof: v1↵backhand_hop: v1↵Keep-Alive: 5↵Proxy-Authorization: x↵"
 
-// onlyTrailer wants no trailer but that one.
+// onlyTrailer checks that name is the only trailer.
 func onlyTrailer(name string) check {
 	return check{true, "one trailer, " + name, func(m *message) (any, bool) {
 		return m.trailers, len(m.trailers) == 1 && strings.EqualFold(m.trailers[0].name, name)
 	}}
 }
 
-// Fields for the next recipient only, and those between agents: RFC 9110, section 7.6.1.
+// Hop-by-hop headers and internal headers between agents: RFC 9110, section 7.6.1.
 var connectionFieldRows = []row{
-	{"9110-7.6.1 fields that Connection names are removed from requests, and so is it", steps{
+	{"9110-7.6.1 Connection and the headers that it names are removed from requests", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X-Own: 1↵Connection: keep-alive, x-OWN↵X-Other: 2↵x-own: 3↵↵", "GET / HTTP/1.1",
 			hasNo("X-Own"), has("X-Other: 2")),
 	}},
-	{"9110-7.6.1 fields that Connection names are removed from responses, and so is it", steps{
+	{"9110-7.6.1 Connection and the headers that it names are removed from responses", steps{
 		returns("HTTP/1.1 200 OK↵X-Own: 1↵Connection: keep-alive, x-OWN↵X-Other: 2↵Content-Length: 0↵↵", 200, hasNo("X-Own"),
 			has("X-Other: 2")),
 	}},
@@ -163,50 +163,50 @@ var connectionFieldRows = []row{
 		answers("HTTP/1.1 200 OK↵Connection: x-own↵Transfer-Encoding: chunked↵↵0↵X-Own: 1↵X-Sum: 2↵↵"),
 		reads(200, content(""), onlyTrailer("X-Sum")), stays,
 	}},
-	{"9110-7.6.1 a list in which Connection names what is not there", steps{
+	{"9110-7.6.1 Connection may name absent headers", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Connection: x-none↵X: 1↵↵", "GET / HTTP/1.1", has("X: 1")),
 	}},
-	{"9110-7.6.1 known hop-by-hop fields are removed from requests though not named", steps{
+	{"9110-7.6.1 known hop-by-hop headers are removed from requests though not named", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Keep-Alive: timeout=5↵Proxy-Connection: keep-alive↵TE: gzip↵Upgrade: h2c↵HTTP2-Settings: x↵↵", "GET / HTTP/1.1",
 			hasNo("Keep-Alive", "Proxy-Connection", "TE", "Upgrade", "HTTP2-Settings")),
 	}},
-	{"9110-7.6.1 what a client tells the next proxy of itself goes no further", steps{
+	{"9110-7.6.1 proxy authentication headers are not forwarded", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Proxy-Authorization: Basic x↵Proxy-Authenticate: x↵↵", "GET / HTTP/1.1",
 			hasNo("Proxy-Authorization", "Proxy-Authenticate")),
 	}},
-	{"9110-7.6.1 known hop-by-hop fields are removed from responses though not named", steps{
+	{"9110-7.6.1 known hop-by-hop headers are removed from responses though not named", steps{
 		returns("HTTP/1.1 200 OK↵Keep-Alive: timeout=5↵Proxy-Connection: keep-alive↵Upgrade: h2c↵Content-Length: 0↵↵", 200,
 			hasNo("Keep-Alive", "Proxy-Connection", "Upgrade")),
 	}},
-	{"9110-7.6.1 the client's X-Forwarded-For cannot be had removed", steps{
+	{"9110-7.6.1 Connection cannot remove X-Forwarded-For", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Connection: X-Forwarded-For, X-Forwarded-Proto, Forwarded, Via↵X-Forwarded-For: 1.2.3.4↵↵", "GET / HTTP/1.1",
 			has("X-Forwarded-For: 127.0.0.1", "X-Forwarded-Proto: http", "Via: 1.1 "+pseudonym)),
 	}},
-	{"9110-7.6.1 Host cannot be had removed", steps{refuses(400, "GET / HTTP/1.1↵Host: a↵Connection: host↵↵")}},
-	{"9110-7.6.1 Content-Length cannot be had removed", steps{
+	{"9110-7.6.1 Connection cannot remove Host", steps{refuses(400, "GET / HTTP/1.1↵Host: a↵Connection: host↵↵")}},
+	{"9110-7.6.1 Connection cannot remove Content-Length", steps{
 		refuses(400, "POST / HTTP/1.1↵Host: a↵Connection: content-length↵Content-Length: 5↵↵hello"),
 	}},
-	{"9110-7.6.1 Transfer-Encoding that Connection names frames all the same", steps{
+	{"9110-7.6.1 Transfer-Encoding frames the body even if Connection names it", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Connection: transfer-encoding↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵",
 			"POST / HTTP/1.1", content("hello")),
 	}},
-	{"9110-7.6.1 fields between agents are removed from requests, in all spellings", steps{
+	{"9110-7.6.1 headers between agents are removed from requests, in all spellings", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵Backhand-Load: 1↵Backhand-Limit: 1↵Backhand-Refused: hop↵Backhand-Proof: v1↵BACKHAND-NEW: 1↵backhand_limit: 1↵Backhand_Hop: v1↵↵",
 			"GET / HTTP/1.1"),
 	}},
-	{"9110-7.6.1 fields between agents are removed from responses, in all spellings", steps{
+	{"9110-7.6.1 headers between agents are removed from responses, in all spellings", steps{
 		returns("HTTP/1.1 200 OK↵Backhand-Load: 1↵Backhand-Refused: busy↵Backhand-Proof: v1↵BACKHAND-NEW: 1↵backhand_load: 1↵Content-Length: 0↵↵",
 			200),
 	}},
-	{"9110-7.6.1 fields between agents are removed from interim responses", steps{
+	{"9110-7.6.1 headers between agents are removed from interim responses", steps{
 		asks, answers("HTTP/1.1 103 Early Hints↵Backhand-Load: 1↵Backhand-Proof: v1↵Link: </x>↵↵" + ok), reads(103, has("Link: </x>")), reads(200),
 		stays,
 	}},
-	{"9110-7.6.1 fields that Connection names are removed from interim responses", steps{
+	{"9110-7.6.1 headers that Connection names are removed from interim responses", steps{
 		asks, answers("HTTP/1.1 103 Early Hints↵Connection: x-own↵X-Own: 1↵Link: </x>↵↵" + ok),
 		reads(103, has("Link: </x>"), hasNo("X-Own")), reads(200), stays,
 	}},
-	{"9110-7.6.1 a physical that claims to refuse is no agent", steps{
+	{"9110-7.6.1 a static server cannot refuse like an agent", steps{
 		returns("HTTP/1.1 503 Busy↵Backhand-Refused: busy↵Content-Length: 4↵↵busy", 503, content("busy")),
 	}},
 }

@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// check is what a row wants of a message.
+// check is an assertion about a message.
 type check struct {
-	whole bool // the body must be there
+	whole bool // the check needs the complete body
 	want  string
 	holds func(*message) (got any, ok bool)
 }
 
-// holds makes the checks.
+// holds runs the checks on m.
 func (k *talk) holds(m *message, want []check) {
 	k.Helper()
 	for _, c := range want {
 		if got, ok := c.holds(m); !ok {
-			k.Errorf("%q should have %s, has %q", m.start, c.want, got)
+			k.Errorf("%q: want %s, got %q", m.start, c.want, got)
 		}
 	}
 }
 
-// has wants these lines, and no others of the same names, in that order.
+// has checks that the message has exactly these lines for their header names, in this order.
 func has(lines ...string) check {
 	return hasIn("the fields", lines, func(m *message) []field { return m.fields }, false)
 }
@@ -52,7 +52,7 @@ func hasIn(what string, lines []string, in func(*message) []field, whole bool) c
 	}}
 }
 
-// hasNo wants no field, and no trailer, of these names.
+// hasNo checks that no header or trailer has one of these names.
 func hasNo(names ...string) check {
 	return check{false, fmt.Sprintf("none of the fields %q", names), func(m *message) (any, bool) {
 		var got []string
@@ -63,31 +63,31 @@ func hasNo(names ...string) check {
 	}}
 }
 
-// content wants that body, after decoding.
+// content checks the decoded body.
 func content(want string) check {
 	return check{true, fmt.Sprintf("the content %q", cut(want)), func(m *message) (any, bool) {
 		return cut(string(m.body)), string(m.body) == want
 	}}
 }
 
-// starts wants that first line.
+// starts checks the start line.
 func starts(want string) check {
 	return check{false, fmt.Sprintf("the first line %q", want), func(m *message) (any, bool) { return m.start, m.start == want }}
 }
 
-// framed wants that the body ends in that way.
+// framed checks how the body is delimited.
 func framed(want framing) check {
 	return check{false, fmt.Sprintf("framing %d", want), func(m *message) (any, bool) { return m.kind, m.kind == want }}
 }
 
-// lawsOfRequests returns what is wrong with a request of the front, whatever it is about.
+// lawsOfRequests returns the invariants that a request sent by the front violates.
 func lawsOfRequests(m *message) (broken []string) {
 	breaks := func(format string, args ...any) { broken = append(broken, fmt.Sprintf(format, args...)) }
 	if words := strings.Split(m.start, " "); len(words) != 3 || words[2] != "HTTP/1.1" {
 		breaks("9112-2.3, 3: the request line is method, target and our own version")
 	}
 	if n := len(m.values("Host")); n != 1 {
-		breaks("9112-3.2: %d Host fields", n)
+		breaks("9112-3.2: %d Host headers", n)
 	}
 	if via := m.options("Via"); len(via) == 0 || !strings.HasSuffix(via[len(via)-1], " "+pseudonym) {
 		breaks("9110-7.6.3: we are not the last in Via %q", via)
@@ -99,14 +99,14 @@ func lawsOfRequests(m *message) (broken []string) {
 	}
 	for _, name := range []string{"TE", "Upgrade"} {
 		if n := len(m.values(name)); n > 0 && !slices.Contains(m.options("Connection"), strings.ToLower(name)) {
-			breaks("9110-10.1.4, 7.8: %s stands without its connection option", name)
+			breaks("9110-10.1.4, 7.8: %s appears without its connection option", name)
 		}
 	}
 	if te := m.options("TE"); len(te) > 0 && !slices.Equal(te, []string{"trailers"}) {
 		breaks("9110-10.1.4: TE is %q", te)
 	}
 	if m.kind == sized && len(m.values("Trailer")) > 0 {
-		breaks("9110-6.6.2: Trailer announces what cannot come")
+		breaks("9110-6.6.2: Trailer is set on a message that cannot have trailers")
 	}
 	if got := m.values("X-Forwarded-For"); !slices.Equal(got, []string{"127.0.0.1"}) {
 		breaks("the origin must see one client address, and sees X-Forwarded-For %q", got)
@@ -114,7 +114,7 @@ func lawsOfRequests(m *message) (broken []string) {
 	return append(broken, lawsOfBoth(m)...)
 }
 
-// lawsOfResponses is lawsOfRequests for responses. old says that the client speaks HTTP/1.0.
+// lawsOfResponses is like lawsOfRequests for responses. old is set if the client uses HTTP/1.0.
 func lawsOfResponses(m *message, old bool) (broken []string) {
 	breaks := func(format string, args ...any) { broken = append(broken, fmt.Sprintf(format, args...)) }
 	status := m.status()
@@ -127,10 +127,10 @@ func lawsOfResponses(m *message, old bool) (broken []string) {
 		}
 	}
 	if old && (status < 200 || m.values("Transfer-Encoding") != nil) {
-		breaks("9110-15.2, 9112-6.1: what HTTP/1.0 does not know")
+		breaks("9110-15.2, 9112-6.1: the response uses a feature that HTTP/1.0 lacks")
 	}
 	if n := len(m.values("Date")); n > 1 {
-		breaks("9110-6.6.1: %d Date fields", n)
+		breaks("9110-6.6.1: %d Date headers", n)
 	}
 	for _, o := range m.options("Connection") {
 		if o != "close" && o != "keep-alive" && (o != "upgrade" || status != 101) {
@@ -149,7 +149,7 @@ func lawsOfResponses(m *message, old bool) (broken []string) {
 	return append(broken, lawsOfBoth(m)...)
 }
 
-// lawsOfBoth is for messages in both directions.
+// lawsOfBoth checks the invariants common to requests and responses.
 func lawsOfBoth(m *message) (broken []string) {
 	for _, f := range append(slices.Clone(m.fields), m.trailers...) {
 		name := strings.ReplaceAll(strings.ToLower(f.name), "_", "-")
@@ -163,7 +163,7 @@ func lawsOfBoth(m *message) (broken []string) {
 	return broken
 }
 
-// lists wants these elements in a field, in any case.
+// lists checks that a header lists these elements, ignoring case.
 func lists(name string, elements ...string) check {
 	return check{false, fmt.Sprintf("%s %q", name, elements), func(m *message) (any, bool) {
 		got := m.options(name)
@@ -171,7 +171,7 @@ func lists(name string, elements ...string) check {
 	}}
 }
 
-// viaIs wants the lines of Via to read so together.
+// viaIs checks the combined value of the Via lines.
 func viaIs(want string) check {
 	return check{false, "Via " + want, func(m *message) (any, bool) {
 		got := strings.Join(m.values("Via"), ", ")
@@ -179,7 +179,7 @@ func viaIs(want string) check {
 	}}
 }
 
-// dated wants one date of today.
+// dated checks for a single, current Date header.
 var dated = check{false, "a Date", func(m *message) (any, bool) {
 	got := m.values("Date")
 	if len(got) != 1 {

@@ -2,7 +2,7 @@ package proxy_test
 
 import "strings"
 
-// Representations: RFC 9110, section 8, and what of sections 11 to 14 binds those in between.
+// Representations: RFC 9110, section 8, and the rules for intermediaries in sections 11 to 14.
 var representationRows = []row{
 	{"9110-8.3 Content-Type passes", steps{
 		returns("HTTP/1.1 200 OK↵Content-Type: Text/HTML;Charset=\"utf-8\"↵Content-Length: 0↵↵", 200,
@@ -23,7 +23,7 @@ var representationRows = []row{
 		forwards("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello", "POST / HTTP/1.1", has("Content-Length: 5"),
 			content("hello")),
 	}},
-	{"9110-8.6 a length with zeros before it is one length", steps{
+	{"9110-8.6 leading zeros in a request's length are accepted", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Content-Length: 0005↵↵hello", "POST / HTTP/1.1", has("Content-Length: 5"),
 			content("hello")),
 	}},
@@ -33,7 +33,7 @@ var representationRows = []row{
 	{"9110-8.6 a length passes in responses", steps{
 		returns("HTTP/1.1 200 OK↵Content-Length: 5↵↵hello", 200, has("Content-Length: 5"), content("hello")),
 	}},
-	{"9110-8.6 zeros before a length in a response are none", steps{
+	{"9110-8.6 leading zeros in a response's length are accepted", steps{
 		returns("HTTP/1.1 200 OK↵Content-Length: 0005↵↵hello", 200, has("Content-Length: 5"), content("hello")),
 	}},
 	{"9110-8.6 a length of 0 passes in responses", steps{
@@ -92,41 +92,41 @@ var representationRows = []row{
 
 // Methods: RFC 9110, section 9.
 var methodRows = []row{
-	{"9110-9.1 methods that nobody knows pass", steps{forwards("BREW /pot HTTP/1.1↵Host: a↵↵", "BREW /pot HTTP/1.1")}},
+	{"9110-9.1 unknown methods pass", steps{forwards("BREW /pot HTTP/1.1↵Host: a↵↵", "BREW /pot HTTP/1.1")}},
 	{"9110-9.1 methods are case-sensitive", steps{forwards("get / HTTP/1.1↵Host: a↵↵", "get / HTTP/1.1")}},
-	{"9110-9.1 a response to a head in lower case has a body", steps{
+	{"9110-9.1 lower-case head is not HEAD, so its response has a body", steps{
 		send("head / HTTP/1.1↵Host: a↵↵"), sees("head / HTTP/1.1"), answers(ok), reads(200, content("ok")), stays,
 	}},
-	{"9110-9.1 methods that nobody knows may have a body", steps{
+	{"9110-9.1 unknown methods may have a body", steps{
 		forwards("M-SEARCH! / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello", "M-SEARCH! / HTTP/1.1", content("hello")),
 	}},
 	{"9110-9.2.2 a POST whose connection is lost is not sent again", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), originCloses,
 		reads(502), asAnnounced,
 	}},
-	{"9110-9.2.2 nor is it on a connection that was used before", steps{
+	{"9110-9.2.2 a POST is not retried when a reused connection is lost", steps{
 		asks, answers(ok), reads(200),
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("POST / HTTP/1.1", content("hello")), originCloses,
 		reads(502), asAnnounced,
 	}},
-	{"9110-9.2.2 nor is it if the connection is reset", steps{
+	{"9110-9.2.2 a POST is not retried when the connection is reset", steps{
 		asks, answers(ok), reads(200),
 		send("PATCH / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"), sees("PATCH / HTTP/1.1", content("hello")), originResets,
 		reads(502), asAnnounced,
 	}},
-	{"9110-9.2.2 a GET on a connection that was used before and is lost is answered all the same", steps{
+	{"9110-9.2.2 a GET is retried when a reused connection is lost", steps{
 		asks, answers(ok), reads(200), asks, originCloses, sees("GET / HTTP/1.1"), answers(ok), reads(200), stays,
 	}},
-	{"9110-9.2.2 so is a PUT with a short body", steps{
+	{"9110-9.2.2 a PUT with a short body is retried when a reused connection is lost", steps{
 		asks, answers(ok), reads(200), send("PUT / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello"),
 		sees("PUT / HTTP/1.1", content("hello")), originCloses,
 		sees("PUT / HTTP/1.1", content("hello")), answers(ok), reads(200), stays,
 	}},
-	{"9110-9.2.2 a method that nobody knows is not sent again", steps{
+	{"9110-9.2.2 an unknown method is not retried", steps{
 		asks, answers(ok), reads(200), send("BREW / HTTP/1.1↵Host: a↵↵"), sees("BREW / HTTP/1.1"), originCloses, reads(502),
 		asAnnounced,
 	}},
-	{"9110-9.2.2 a response that broke off is not asked for again", steps{
+	{"9110-9.2.2 a request is not retried after a partial response", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 10↵↵hello"), readsHead(200), readsPart("hello"), originCloses,
 		readsBreak,
 	}},
@@ -142,7 +142,7 @@ var methodRows = []row{
 		answers("HTTP/1.1 404 Not Found↵Content-Length: 5↵ETag: x↵↵"),
 		readsToHEAD(404, has("ETag: x")), stays,
 	}},
-	{"9110-9.3.2 a response of ours to HEAD has no body", steps{
+	{"9110-9.3.2 a local response to HEAD has no body", steps{
 		send("HEAD / HTTP/1.1↵Host: a↵Via: 1.1 " + pseudonym + "↵↵"), readsToHEAD(508), asAnnounced,
 	}},
 	{"9110-9.3.2 a HEAD that no origin answers gets no body", steps{
@@ -160,7 +160,7 @@ var methodRows = []row{
 	{"9110-9.3.6 CONNECT is not offered", steps{
 		send("CONNECT a:443 HTTP/1.1↵Host: a:443↵↵"), reads(405, allows), asAnnounced,
 	}},
-	{"9110-9.3.6 what stands behind a CONNECT is not sent anywhere", steps{
+	{"9110-9.3.6 data after a CONNECT is not forwarded", steps{
 		send("CONNECT a:443 HTTP/1.1↵Host: a:443↵↵\x16\x03\x01\x00\x05hello"), reads(405, allows), hangsUp,
 	}},
 	{"9110-9.3.6 CONNECT without a port is refused", steps{refuses(400, "CONNECT a HTTP/1.1↵Host: a↵↵")}},
@@ -184,7 +184,7 @@ var methodRows = []row{
 	}},
 }
 
-// lacks wants that text nowhere.
+// lacks checks that the body does not contain text.
 func lacks(text string) check {
 	return check{true, "nothing of " + text, func(m *message) (any, bool) { return m.body, !strings.Contains(string(m.body), text) }}
 }

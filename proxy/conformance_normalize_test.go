@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// mended are responses that are not what HTTP wants, and can be read in one way only: the client reads a clean one, and the
-// connection to the origin is not used again.
+// mended lists malformed but unambiguous responses. The client receives a normalized response, and
+// the origin connection is not reused.
 var mended = []struct {
 	name   string
 	text   string
@@ -19,7 +19,7 @@ var mended = []struct {
 	{"9110-15 a status with decimals", "HTTP/1.1 403.14 Forbidden↵Content-Length: 0↵↵", 403, []check{starts("HTTP/1.1 403 Forbidden")}},
 	{"9112-2.2 a response with LF alone", "HTTP/1.1 200 OK\nX: 1\nContent-Length: 5\n\nhello", 200, []check{content("hello"), has("X: 1")}},
 	{"9112-2.2 a response with CR CR LF", "HTTP/1.1 200 OK\r↵X: 1\r↵Content-Length: 5\r↵\r↵hello", 200, []check{content("hello"), has("X: 1")}},
-	{"9112-2.2 a CR in a field of a response", "HTTP/1.1 200 OK↵X: 1\rSet-Cookie: a=b↵Content-Length: 0↵↵", 200, []check{has("X: 1 Set-Cookie: a=b"), hasNo("Set-Cookie")}},
+	{"9112-2.2 a CR in a header of a response", "HTTP/1.1 200 OK↵X: 1\rSet-Cookie: a=b↵Content-Length: 0↵↵", 200, []check{has("X: 1 Set-Cookie: a=b"), hasNo("Set-Cookie")}},
 	{"9112-2.2 an empty line before a response", "↵HTTP/1.1 200 OK↵Content-Length: 0↵↵", 200, nil},
 	{"9112-2.3 a response of SHOUTcast", "ICY 200 OK↵Content-Length: 0↵↵", 200, []check{starts("HTTP/1.1 200 OK")}},
 	{"9112-2.3 a response that says HTTP/2.0", "HTTP/2.0 200 OK↵Content-Length: 0↵↵", 200, []check{starts("HTTP/1.1 200 OK")}},
@@ -27,17 +27,17 @@ var mended = []struct {
 	{"9112-4 two spaces before a status", "HTTP/1.1  200 OK↵Content-Length: 0↵↵", 200, []check{starts("HTTP/1.1 200 OK")}},
 	{"9112-4 a control character in a reason", "HTTP/1.1 200 O\x01K↵Content-Length: 0↵↵", 200, []check{starts("HTTP/1.1 200 O K")}},
 	{"9112-5 a second status line", "HTTP/1.1 200 OK↵HTTP/1.1 200 OK↵Content-Length: 5↵↵hello", 200, []check{content("hello")}},
-	{"9112-5 a name that is none", "HTTP/1.1 200 OK↵X(Y): 1↵Z: 1↵Content-Length: 0↵↵", 200, []check{hasNo("X(Y)"), has("Z: 1")}},
+	{"9112-5 an invalid header name", "HTTP/1.1 200 OK↵X(Y): 1↵Z: 1↵Content-Length: 0↵↵", 200, []check{hasNo("X(Y)"), has("Z: 1")}},
 	{"9110-5.5 control characters in a value", "HTTP/1.1 200 OK↵X: a\x00b\x7fc\x01↵Content-Length: 0↵↵", 200, []check{has("X: a b c")}},
 	{"9112-5.1 a space before a colon", "HTTP/1.1 200 OK↵Transfer-Encoding : chunked↵↵5↵hello↵0↵↵", 200, []check{content("hello")}},
-	{"9112-5.1 blanks around the colon of what only agents say", "HTTP/1.1 503 No↵Backhand-Refused : busy↵backhand_load\t: 1↵BACKHAND-Proof:↵ x↵Content-Length: 0↵↵", 503, []check{hasNo("Backhand-Refused", "backhand_load", "Backhand-Proof")}},
+	{"9112-5.1 whitespace around the colon of an internal header", "HTTP/1.1 503 No↵Backhand-Refused : busy↵backhand_load\t: 1↵BACKHAND-Proof:↵ x↵Content-Length: 0↵↵", 503, []check{hasNo("Backhand-Refused", "backhand_load", "Backhand-Proof")}},
 	{"9112-5.2 a folded line", "HTTP/1.1 200 OK↵Connection: X,↵\tY↵X: 1↵Y: 1↵Z: 1↵ 2↵Content-Length: 0↵↵", 200, []check{hasNo("X", "Y"), has("Z: 1 2")}},
 	{"9112-6.1 chunked in HTTP/1.0", "HTTP/1.0 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵", 200, []check{content("hello")}},
 	{"9112-6.1 chunked twice", "HTTP/1.1 200 OK↵Transfer-Encoding: chunked, chunked↵↵5↵hello↵0↵↵", 200, []check{content("hello")}},
-	{"9112-6.3 a length beside chunked", "HTTP/1.1 200 OK↵Content-Length: 3↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵", 200, []check{content("hello"), hasNo("Content-Length")}},
+	{"9112-6.3 a length together with chunked", "HTTP/1.1 200 OK↵Content-Length: 3↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵", 200, []check{content("hello"), hasNo("Content-Length")}},
 	{"9112-6.3 a list of equal lengths", "HTTP/1.1 200 OK↵Content-Length: 5, 5↵↵hello", 200, []check{content("hello"), has("Content-Length: 5")}},
 	{"9112-6.3 a length with a plus sign", "HTTP/1.1 200 OK↵Content-Length: +5↵↵hello", 200, []check{content("hello"), has("Content-Length: 5")}},
-	{"9112-7.1 blanks behind a chunk's size", "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5   ↵hello↵0  ↵↵", 200, []check{content("hello")}},
+	{"9112-7.1 spaces after a chunk size", "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5   ↵hello↵0  ↵↵", 200, []check{content("hello")}},
 	{"9112-7.1 chunks with LF alone", "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5\nhello\n0\n\n", 200, []check{content("hello")}},
 	{"9112-7.1.2 trailers with LF alone", "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵X : 1\nBackhand-Refused : x\n\n", 200, []check{content("hello"), hasTrailers("X: 1"), hasNo("Backhand-Refused")}},
 	{"9110-15.2 an interim response with LF alone", "HTTP/1.1 100 Continue\n\nHTTP/1.1 200 OK↵Content-Length: 5↵↵hello", 200, []check{content("hello")}},
@@ -51,7 +51,7 @@ func mendedRows() (rows []row) {
 		if strings.HasPrefix(m.text, "HTTP/1.1 100") {
 			interim = steps{reads(100)}
 		}
-		rows = append(rows, row{m.name + ", in a response that is mended", slices.Concat(
+		rows = append(rows, row{m.name + ", in a response that is normalized", slices.Concat(
 			steps{asks, answers(m.text)}, interim, steps{reads(m.status, m.want...), seesEnd, stays},
 		)})
 	}

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// What the origin does and sees, step by step.
+// Steps that the origin performs or observes.
 
-// sees waits for the head of a request, on any connection. If something is asked of the content or of trailers, it
-// waits for the body, too.
+// sees waits for request headers on any origin connection. It also waits for the body if a check
+// needs the body or trailers.
 func sees(start string, want ...check) step {
 	return func(k *talk) {
 		k.Helper()
 		k.request, k.server = k.take(k.servers, start)
 		if k.request.start != start {
-			k.Fatalf("the origin sees %q, want %q", k.request.start, start)
+			k.Fatalf("the origin received %q, want %q", k.request.start, start)
 		}
 		if err := k.request.frame(noBody); err != nil {
-			k.Fatalf("the request is %v", err)
+			k.Fatalf("invalid request: %v", err)
 		}
 		for _, broken := range lawsOfRequests(k.request) {
-			k.Errorf("the request %q %q breaks a law: %s", k.request.start, k.request.fields, broken)
+			k.Errorf("the request %q %q violates an invariant: %s", k.request.start, k.request.fields, broken)
 		}
 		if slices.ContainsFunc(want, func(c check) bool { return c.whole }) {
 			k.rest(k.request, k.server)
@@ -30,7 +30,7 @@ func sees(start string, want ...check) step {
 	}
 }
 
-// seesPart waits until the body has come as far as that.
+// seesPart waits until the body received so far is want.
 func seesPart(want string) step {
 	return func(k *talk) { k.Helper(); k.part(k.request, k.server, want) }
 }
@@ -44,13 +44,13 @@ func seesRest(want ...check) step {
 	}
 }
 
-// seesBreak waits for the end of the connection before that of the request.
+// seesBreak waits for the connection to close before the request is complete.
 func seesBreak(k *talk) { k.Helper(); k.broken(k.request, k.server) }
 
 // seesEnd waits for the end of the connection.
 func seesEnd(k *talk) { k.Helper(); _ = k.ended(k.server) }
 
-// forgets takes what the origin got of a request whose rest nobody wants: all of it, or less and the connection's end.
+// forgets discards the rest of the request, which must either complete or end with the connection.
 func forgets(k *talk) {
 	k.Helper()
 	if !k.await(func() bool {
@@ -66,17 +66,18 @@ func forgets(k *talk) {
 	}
 }
 
-// seesNothingWhole is for requests that turn out to be bad after the head: the origin may see a part, and then the
-// connection's end before the request's. That is looked at when the row is over.
+// seesNothingWhole is for requests with a malformed body: the origin may receive part of the
+// request, but the connection must close before it is complete. This is checked at the end of the
+// row.
 func seesNothingWhole(k *talk) { k.broke = true }
 
-// answers writes bytes on the connection of the request seen last.
+// answers makes the origin write text on the connection of the last request.
 func answers(text string) step {
 	text = wire(text)
 	return func(k *talk) { k.server.put(text) }
 }
 
-// addsUnasked is answers for what is no answer: it has arrived at the front's host when the step is over.
+// addsUnasked writes unsolicited bytes and waits until the front's kernel has received them.
 func addsUnasked(text string) step {
 	return func(k *talk) {
 		answers(text)(k)
@@ -93,12 +94,12 @@ func answersByBytes(text string) step {
 	}
 }
 
-// answersInBackground writes what may not be taken at once, or at all.
+// answersInBackground writes data that the front may read late or never.
 func answersInBackground(text string) step {
 	return func(k *talk) { k.server.putLater(wire(text), func() {}) }
 }
 
-// answersAndCloses closes the connection then.
+// answersAndCloses writes text and closes the connection.
 func answersAndCloses(text string) step {
 	return func(k *talk) {
 		s := k.server
@@ -119,7 +120,7 @@ func answersWithoutEnd(head string) step {
 	}
 }
 
-// hears waits for these bytes, behind a 101.
+// hears waits for the origin to receive text after a 101 response.
 func hears(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.server, text) }
 }
@@ -127,36 +128,36 @@ func hears(text string) step {
 // originCloses closes the connection of the request seen last.
 func originCloses(k *talk) { _ = k.server.Close() }
 
-// originResets is originCloses with an error at the front's end.
+// originResets is like originCloses but resets the connection.
 func originResets(k *talk) { k.server.reset() }
 
-// originIsGone has further connections to the origin refused.
+// originIsGone makes the origin refuse new connections.
 func originIsGone(k *talk) { _ = k.origin.Close(); k.gone = true }
 
-// remember keeps in mind who talks and about what; back returns to that.
+// remember saves the current connections and messages; back restores them.
 func remember(k *talk) { k.remembered = k.topic }
 
 func back(k *talk) { k.topic = k.remembered }
 
-// anotherConnection proves that the request came over another connection than the one that is remembered.
+// anotherConnection checks that the request did not arrive on the remembered connection.
 func anotherConnection(k *talk) {
 	k.Helper()
 	if k.server == k.remembered.server {
-		k.Fatal("the origin sees the request on the same connection as the one before")
+		k.Fatal("the origin received the request on the same connection as the one before")
 	}
 }
 
-// sameConnection proves the contrary.
+// sameConnection checks that the request arrived on the remembered connection.
 func sameConnection(k *talk) {
 	k.Helper()
 	if k.server != k.remembered.server {
-		k.Fatal("the origin sees the request on another connection than the one before")
+		k.Fatal("the origin received the request on another connection than the one before")
 	}
 }
 
-// Several steps in one.
+// Compound steps.
 
-// all takes several steps.
+// all combines several steps into one.
 func all(list ...step) step {
 	return func(k *talk) {
 		k.Helper()
@@ -168,12 +169,12 @@ func all(list ...step) step {
 
 const ok = "HTTP/1.1 200 OK↵Content-Length: 2↵↵ok"
 
-// forwards sends a request, of which the origin sees what is said.
+// forwards sends a request and checks what the origin receives.
 func forwards(request, start string, want ...check) step {
 	return all(send(request), sees(start, want...), answers(ok), reads(200, content("ok")), stays)
 }
 
-// returns answers a GET, upon which the client reads what is said.
+// returns has the origin respond to a GET and checks what the client receives.
 func returns(response string, status int, want ...check) step {
 	return all(asks, answers(response), reads(status, want...), stays)
 }
@@ -181,13 +182,14 @@ func returns(response string, status int, want ...check) step {
 // asks is a GET that reaches the origin.
 var asks = all(send("GET / HTTP/1.1↵Host: a↵↵"), sees("GET / HTTP/1.1"))
 
-// refuses sends what the front must refuse before it hands anything on: the client reads the status, and no more is
-// read from the connection.
+// refuses sends a request that the front must reject without forwarding anything. The client
+// receives the status, and the front reads no more from the connection.
 func refuses(status int, request string) step {
 	return all(send(request), reads(status, has("Connection: close")), closes)
 }
 
-// distrusts answers a GET in a way that must not be passed on. The connection is of no use any more.
+// distrusts responds to a GET with a response that must not be forwarded. The origin connection
+// must not be reused.
 func distrusts(response string) step {
 	return all(asks, answers(response), reads(502), seesEnd, asAnnounced)
 }

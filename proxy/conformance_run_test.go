@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// conformance is all that is promised.
+// conformance returns all conformance cases.
 func conformance() []row {
 	return slices.Concat(
 		fieldRows, connectionFieldRows, routingRows, upgradeRows, representationRows, methodRows, contextRows, statusRows,
@@ -15,8 +15,8 @@ func conformance() []row {
 	)
 }
 
-// TestConformance holds the front against RFC 9110 and RFC 9112, as an intermediary and, where it answers itself, as a
-// server. The names of its cases, go test -run Conformance -v, say what is promised.
+// TestConformance checks the front against RFC 9110 and RFC 9112, as an intermediary and, for its
+// own responses, as a server. The case names (go test -run Conformance -v) list the guarantees.
 func TestConformance(t *testing.T) {
 	rows := conformance()
 	t.Logf("%d conformance cases", len(rows))
@@ -28,7 +28,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Sections that ask something of intermediaries, or of servers that answer themselves.
+// The RFC sections with requirements for intermediaries or for their own responses.
 var sections = strings.Fields(`
 	9110-5.1 9110-5.3 9110-5.4 9110-5.5 9110-5.6.1 9110-6.5.1 9110-6.5.2 9110-6.6.1 9110-6.6.2
 	9110-7.1 9110-7.2 9110-7.4 9110-7.5 9110-7.6 9110-7.6.1 9110-7.6.2 9110-7.6.3 9110-7.7 9110-7.8
@@ -41,7 +41,7 @@ var sections = strings.Fields(`
 	9112-5 9112-5.1 9112-5.2 9112-6.1 9112-6.2 9112-6.3 9112-7.1 9112-7.1.1 9112-7.1.2 9112-8
 	9112-9.2 9112-9.3 9112-9.3.1 9112-9.3.2 9112-9.4 9112-9.6 9112-11.1 9112-11.2`)
 
-// Each section has at least one case, and each case a name of its own that begins with a section.
+// Each section has at least one case, and each case has a unique name that begins with its section.
 func TestConformanceCoversEverySection(t *testing.T) {
 	form := regexp.MustCompile(`^(9110|9112)-\d+(\.\d+)* \S`)
 	seen, names := map[string]bool{}, map[string]bool{}

@@ -15,12 +15,12 @@ import (
 	"backhand/proxy"
 )
 
-// row is one promise of the front as an HTTP intermediary: a talk between a client and an origin through it, all of it
-// over TCP. In texts, ↵ stands for CR LF.
+// row is one conformance case: a scripted exchange between a client and an origin through the
+// front, over TCP. In message texts, ↵ stands for CR LF.
 //
-// Each message that comes out of the front is also held against the laws of conformance_invariants_test.go, whatever the row
-// is about, and each row ends with a check that the origin got not a byte more than the row says and that the front
-// still serves others.
+// Every message that the front sends is also checked against conformance_invariants_test.go. Every
+// row ends by checking that the origin received no unexpected bytes and that the front still serves
+// other clients.
 type row struct {
 	name  string // begins with RFC and section
 	steps steps
@@ -28,31 +28,30 @@ type row struct {
 
 type steps []step
 
-// step is one thing that the client or the origin does, or sees. Steps are taken one after the other, so that each
-// happens under the condition that those before it have.
+// step is one action or observation of the client or the origin. Steps run in order.
 type step func(*talk)
 
-// talk is a row while it runs.
+// talk is the state of a running row.
 type talk struct {
 	*testing.T
 	*ledger
 	front   net.Addr
 	handler *proxy.Handler
 	site    proxy.Site
-	gone    bool // the origin
-	broke   bool // the origin may have seen requests that broke off
+	gone    bool // the origin has stopped listening
+	broke   bool // the origin may have received incomplete requests
 
 	topic
 	remembered topic
 }
 
-// topic is who talks now, and about what.
+// topic holds the current connections and messages.
 type topic struct {
 	client   *stream
 	old      bool     // the client speaks HTTP/1.0
 	server   *stream  // the origin's connection on which the last request came
-	request  *message // that the origin saw last
-	response *message // that the client saw last
+	request  *message // the last one that the origin received
+	response *message // the last one that the client received
 }
 
 // self is the front's ID; its pseudonym is in Via fields.
@@ -60,7 +59,7 @@ var self = node.ID{0xfe, 0xed, 0xfa, 0xce}
 
 const pseudonym = "backhand-feedface"
 
-// run takes the steps.
+// run executes the steps.
 func (r *row) run(t *testing.T) {
 	k := &talk{T: t, ledger: newLedger()}
 	k.start()
@@ -71,21 +70,21 @@ func (r *row) run(t *testing.T) {
 	k.nothingElse()
 }
 
-// start runs a front with one route to a farm of one physical, the origin of this row.
+// start runs a front with one route to one static server, the origin of this row.
 func (k *talk) start() {
 	k.Helper()
 	k.site.ClientHead = 5 * time.Second
 	k.handler, k.front = startFront(k.T, k.listen(k.T).String(), &k.site)
 }
 
-// startFront runs a front with one route to a farm of one physical, which is at host:port, until the test ends.
+// startFront runs a front with one route to the static server at host:port until the test ends.
 func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, net.Addr) {
 	t.Helper()
 	chain, errs := candidacy.Builtin().Parse([]string{"byRandom"})
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	s.Via = true // by default, web servers are not sent ours, against RFC 9110, section 7.6.3
+	s.Via = true // by default Via is not sent to web servers, contrary to RFC 9110, section 7.6.3
 	var err error
 	if s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain}}); err != nil {
 		t.Fatal(err)
@@ -118,7 +117,7 @@ func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, n
 	return h, ln.Addr()
 }
 
-// dial makes another connection of a client, which is the one that talks from now on.
+// dial opens a client connection and makes it the current one.
 func (k *talk) dial() {
 	k.Helper()
 	c, err := net.Dial("tcp", k.front.String())
@@ -138,8 +137,8 @@ func (k *talk) dial() {
 
 func wire(text string) string { return strings.ReplaceAll(text, "↵", "\r\n") }
 
-// nothingElse proves what did not happen: a request of another client goes to the origin and is answered as it should
-// be, and the origin got no byte besides what the row took.
+// nothingElse checks that another client is served correctly and that the origin received no bytes
+// beyond those that the row consumed.
 func (k *talk) nothingElse() {
 	k.Helper()
 	if k.Failed() {
@@ -163,7 +162,7 @@ func (k *talk) nothingElse() {
 	}
 }
 
-// brokeOff wants that what came on a connection is less than a request, and the connection's end.
+// brokeOff checks that s received an incomplete request and was then closed.
 func (k *talk) brokeOff(s *stream) {
 	k.Helper()
 	if !k.await(func() bool { return s.err != nil }) {
@@ -184,7 +183,7 @@ func (k *talk) brokeOff(s *stream) {
 	}
 }
 
-// exchange is a request that has nothing to do with what was before, on the client's connection.
+// exchange sends an unrelated request on the client's connection and checks the response.
 func (k *talk) exchange(path string) {
 	k.Helper()
 	send("GET " + path + " HTTP/1.1↵Host: a↵↵")(k)
@@ -193,8 +192,8 @@ func (k *talk) exchange(path string) {
 	reads(200, content(path))(k)
 }
 
-// take waits for a head at the front of one of the streams, and takes it off. If there are several, it is the one that
-// begins as wanted.
+// take waits for a header section on one of the streams and consumes it. If there are several, it
+// picks the one that begins with start.
 func (k *talk) take(from func() []*stream, start string) (m *message, s *stream) {
 	k.Helper()
 	var err error
@@ -217,7 +216,7 @@ func (k *talk) take(from func() []*stream, start string) (m *message, s *stream)
 	return m, s
 }
 
-// there tells what nobody has taken yet.
+// there describes the unconsumed data of all streams.
 func (k *talk) there() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -232,7 +231,7 @@ func (k *talk) there() string {
 	return text
 }
 
-// rest waits for the whole body of a message, and takes it off.
+// rest waits for the complete body of m and consumes it.
 func (k *talk) rest(m *message, s *stream) {
 	k.Helper()
 	var done bool
@@ -250,7 +249,7 @@ func (k *talk) rest(m *message, s *stream) {
 	}
 }
 
-// part waits until the body has come as far as that.
+// part waits until the body received so far is want.
 func (k *talk) part(m *message, s *stream, want string) {
 	k.Helper()
 	var err error
@@ -259,11 +258,11 @@ func (k *talk) part(m *message, s *stream, want string) {
 		return err != nil || len(m.body) >= len(want)
 	})
 	if err != nil || string(m.body) != want {
-		k.Fatalf("the body of %q goes %q, %v, want %q", m.start, cut(string(m.body)), err, cut(want))
+		k.Fatalf("body of %q: got %q, %v, want %q", m.start, cut(string(m.body)), err, cut(want))
 	}
 }
 
-// broken waits for the end of the connection, before that of the message.
+// broken waits for the connection to close before m is complete.
 func (k *talk) broken(m *message, s *stream) {
 	k.Helper()
 	var done bool
@@ -271,12 +270,12 @@ func (k *talk) broken(m *message, s *stream) {
 		_, done, _ = m.read(s.in, s.err)
 		return done || s.err != nil
 	}) || done {
-		k.Fatalf("%q with %q should have been broken off, its end came: %v", m.start, cut(string(m.body)), done)
+		k.Fatalf("%q with body %q should have been aborted; complete: %v", m.start, cut(string(m.body)), done)
 	}
 	s.in = nil
 }
 
-// ended waits for the end of the connection, upon which nothing more may have come.
+// ended waits for the connection to close without further data.
 func (k *talk) ended(s *stream) error {
 	k.Helper()
 	if !k.await(func() bool { return s.err != nil }) {
@@ -288,7 +287,7 @@ func (k *talk) ended(s *stream) error {
 	return s.err
 }
 
-// raw waits for these bytes and takes them off.
+// raw waits for these bytes and consumes them.
 func (k *talk) raw(s *stream, want string) {
 	k.Helper()
 	if !k.await(func() bool {
@@ -302,7 +301,7 @@ func (k *talk) raw(s *stream, want string) {
 	}
 }
 
-// cut shortens what is too long to be shown.
+// cut truncates s for display.
 func cut(s string) string {
 	if len(s) <= 400 {
 		return s

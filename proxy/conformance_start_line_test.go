@@ -1,13 +1,14 @@
 package proxy_test
 
-// Versions, start lines and targets: RFC 9112, sections 2 to 5. What is refused is in conformance_smuggling_test.go.
+// Versions, start lines and targets: RFC 9112, sections 2 to 5. See conformance_smuggling_test.go
+// for rejected messages.
 var lineRows = []row{
 	{"9112-2.2 an empty line before a request is skipped", steps{forwards("↵GET / HTTP/1.1↵Host: a↵↵", "GET / HTTP/1.1")}},
-	{"9112-2.2 an empty line behind a body is skipped", steps{
+	{"9112-2.2 an empty line after a body is skipped", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello↵"), sees("POST / HTTP/1.1", content("hello")), answers(ok),
 		reads(200), stays,
 	}},
-	{"9112-2.2 a head may come byte by byte", steps{
+	{"9112-2.2 a header section may come byte by byte", steps{
 		byBytes("GET /slow HTTP/1.1↵Host: a↵X: 1↵↵"), sees("GET /slow HTTP/1.1", has("X: 1")), answers(ok), reads(200), stays,
 	}},
 	{"9112-2.2 a response may come byte by byte", steps{
@@ -26,13 +27,13 @@ var lineRows = []row{
 	}},
 
 	{"9112-3.2 the origin gets a Host even if HTTP/1.0 has none", steps{
-		send("GET / HTTP/1.0↵↵"), sees("GET / HTTP/1.1"), answers(ok), reads(200), closes, // one Host is a law
+		send("GET / HTTP/1.0↵↵"), sees("GET / HTTP/1.1"), answers(ok), reads(200), closes, // the invariants check for exactly one Host
 	}},
 	{"9112-3.2.1 origin form passes", steps{
 		forwards("GET /where?q=now HTTP/1.1↵Host: www.example.org↵↵", "GET /where?q=now HTTP/1.1",
 			has("Host: www.example.org")),
 	}},
-	{"9112-3.2.1 two slashes in front are no authority", steps{
+	{"9112-3.2.1 two leading slashes are not an authority", steps{
 		forwards("GET //b/c HTTP/1.1↵Host: a↵↵", "GET //b/c HTTP/1.1", has("Host: a")),
 	}},
 	{"9112-3.2.2 absolute form becomes origin form", steps{
@@ -54,7 +55,7 @@ var lineRows = []row{
 	{"9112-3.2.4 OPTIONS of no path in absolute form means the whole server", steps{
 		send("OPTIONS http://a HTTP/1.1↵Host: a↵↵"), reads(204, allows), asAnnounced,
 	}},
-	{"9112-3.2.4 OPTIONS of the root in absolute form does not", steps{
+	{"9112-3.2.4 OPTIONS of the root in absolute form is forwarded", steps{
 		forwards("OPTIONS http://a/ HTTP/1.1↵Host: a↵↵", "OPTIONS / HTTP/1.1"),
 	}},
 
@@ -89,11 +90,11 @@ var bodyRows = []row{
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵0↵↵"),
 		reads(200, content("hello"), framed(untilClose)), closes,
 	}},
-	{"9112-6.1 a response to HEAD may tell of chunks that never come", steps{
+	{"9112-6.1 a response to HEAD may declare chunked without a body", steps{
 		send("HEAD / HTTP/1.1↵Host: a↵↵"), sees("HEAD / HTTP/1.1"), answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵"),
 		readsToHEAD(200), stays,
 	}},
-	{"9112-6.1 a 304 may tell of chunks that never come", steps{
+	{"9112-6.1 a 304 may declare chunked without a body", steps{
 		asks, answers("HTTP/1.1 304 Not Modified↵Transfer-Encoding: chunked↵↵"), reads(304), stays,
 	}},
 	{"9112-6.2 a request without body is sent without framing", steps{
@@ -152,11 +153,11 @@ var bodyRows = []row{
 		byBytes("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5;x=\"y\"↵hello↵0↵X-Sum: 42↵↵"),
 		sees("POST / HTTP/1.1", content("hello"), hasTrailers("X-Sum: 42")), answers(ok), reads(200), stays,
 	}},
-	{"9112-7.1.1 chunk extensions of requests are for nobody", steps{
+	{"9112-7.1.1 chunk extensions of requests are dropped", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5;a=b;c=\"d;\\\"\"↵hello↵0;e↵↵", "POST / HTTP/1.1",
 			content("hello")),
 	}},
-	{"9112-7.1.1 chunk extensions of responses are for nobody", steps{
+	{"9112-7.1.1 chunk extensions of responses are dropped", steps{
 		returns("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5;a=b;c=\"d\"↵hello↵0;e↵↵", 200, content("hello")),
 	}},
 	{"9112-7.1.2 a body may begin before it is known how it ends", steps{
@@ -179,43 +180,43 @@ var bodyRows = []row{
 		readsRest(content("hello world")), stays,
 	}},
 
-	{"9112-8 a request that ends before its length is not whole", steps{
+	{"9112-8 a request that ends before its length is incomplete", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 10↵↵hello"), halfCloses, getsNo2xx, seesNothingWhole,
 	}},
-	{"9112-8 a long request that ends before its length is not whole", steps{
+	{"9112-8 a long request that ends before its length is incomplete", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 1000000↵↵hello"), sees("POST / HTTP/1.1"), seesPart("hello"), halfCloses,
 		seesBreak, getsNo2xx,
 	}},
-	{"9112-8 a request that is reset before its length is not whole", steps{
+	{"9112-8 a request that is reset before its length is incomplete", steps{
 		send("POST / HTTP/1.1↵Host: a↵Content-Length: 1000000↵↵hello"), sees("POST / HTTP/1.1"), seesPart("hello"), hangsUp,
 		seesBreak,
 	}},
-	{"9112-8 a chunked request without its last chunk is not whole", steps{
+	{"9112-8 a chunked request without its last chunk is incomplete", steps{
 		send("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5↵hello↵"), sees("POST / HTTP/1.1"), seesPart("hello"),
 		halfCloses, seesBreak, getsNo2xx,
 	}},
-	{"9112-8 a chunked request without its last line is not whole", steps{
+	{"9112-8 a chunked request without its last line is incomplete", steps{
 		send("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: chunked↵↵5↵hello↵"), sees("POST / HTTP/1.1"), seesPart("hello"),
 		send("0↵"), halfCloses, seesBreak, getsNo2xx,
 	}},
-	{"9112-8 a head that does not end is nothing", steps{send("GET / HTTP/1.1↵Host: a↵"), halfCloses, getsNo2xx}},
-	{"9112-8 a response that ends before its length is not whole", steps{
+	{"9112-8 incomplete request headers are not forwarded", steps{send("GET / HTTP/1.1↵Host: a↵"), halfCloses, getsNo2xx}},
+	{"9112-8 a response that ends before its length is incomplete", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 10↵↵hello"), readsHead(200), readsPart("hello"), originCloses,
 		readsBreak,
 	}},
-	{"9112-8 a response that is reset before its length is not whole", steps{
+	{"9112-8 a response that is reset before its length is incomplete", steps{
 		asks, answers("HTTP/1.1 200 OK↵Content-Length: 10↵↵hello"), readsHead(200), readsPart("hello"), originResets,
 		readsBreak,
 	}},
-	{"9112-8 a chunked response without its last chunk is not whole", steps{
+	{"9112-8 a chunked response without its last chunk is incomplete", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"), readsHead(200), readsPart("hello"), originCloses,
 		readsBreak,
 	}},
-	{"9112-8 a chunked response with half of its last chunk is not whole", steps{
+	{"9112-8 a chunked response with half of its last chunk is incomplete", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"), readsHead(200), readsPart("hello"),
 		answers("0"), originCloses, readsBreak,
 	}},
-	{"9112-8 a response with malformed chunks is broken off", steps{
+	{"9112-8 a response with malformed chunks is aborted", steps{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"), readsHead(200), readsPart("hello"),
 		answers("5x↵evil!↵0↵↵"), readsBreak, seesEnd,
 	}},
@@ -227,15 +228,15 @@ var bodyRows = []row{
 		asks, answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"), readsHead(200), readsPart("hello"),
 		answers("0↵X Y: 1↵↵"), readsBreak, seesEnd,
 	}},
-	{"9112-8 a response until close that is reset is not whole", steps{
+	{"9112-8 a response until close that is reset is incomplete", steps{
 		asks, answers("HTTP/1.1 200 OK↵↵hello"), readsHead(200), readsPart("hello"), originResets, readsBreak,
 	}},
-	{"9112-8 HTTP/1.0 sees that a chunked response is not whole", steps{
+	{"9112-8 HTTP/1.0 sees that a chunked response is incomplete", steps{
 		send("GET / HTTP/1.0↵Host: a↵↵"), sees("GET / HTTP/1.1"),
 		answers("HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵5↵hello↵"),
 		readsHead(200), readsPart("hello"), originCloses, readsBreak,
 	}},
-	{"9112-8 HTTP/1.0 sees that a response of known length is not whole", steps{
+	{"9112-8 HTTP/1.0 sees that a response of known length is incomplete", steps{
 		send("GET / HTTP/1.0↵Host: a↵↵"), sees("GET / HTTP/1.1"), answers("HTTP/1.1 200 OK↵Content-Length: 10↵↵hello"),
 		readsHead(200), readsPart("hello"), originCloses, readsBreak,
 	}},

@@ -13,10 +13,11 @@ import (
 	"time"
 )
 
-// patience is for how long a row waits for what should be there at once, also on a machine that has much else to do.
+// patience is how long a row waits for an immediate event, allowing for a busy machine.
 const patience = 10 * time.Second
 
-// ledger is what all streams of a row have written down, under one lock, so that a row can wait for any of them.
+// ledger guards the received data of all streams of a row with one lock, so that the row can wait
+// for any of them.
 type ledger struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed at the next change
@@ -34,7 +35,7 @@ func (l *ledger) note(f func()) {
 	l.changed = make(chan struct{})
 }
 
-// await returns when cond, which is called with the lock held, holds. It returns false if it does not in time.
+// await waits until cond, called with the lock held, is true. It returns false on timeout.
 func (l *ledger) await(cond func() bool) bool {
 	late := time.NewTimer(patience)
 	defer late.Stop()
@@ -53,22 +54,22 @@ func (l *ledger) await(cond func() bool) bool {
 	}
 }
 
-// stream is one end of a connection that is the test's. What comes is kept until it is taken.
+// stream is the test's end of a connection. It buffers received data until a step consumes it.
 type stream struct {
 	*net.TCPConn
 	l    *ledger
 	in   []byte
-	err  error // with which reading ended
+	err  error // the error that ended reading
 	name string
 
-	busy chan struct{} // closed when what is written in the background is written; nil: nothing is
+	busy chan struct{} // closed when the background write ends; nil if there is none
 }
 
 func (l *ledger) stream(c net.Conn, name string) *stream {
 	return &stream{TCPConn: c.(*net.TCPConn), l: l, name: name}
 }
 
-// record reads all that comes.
+// record buffers all incoming data.
 func (s *stream) record() {
 	buf := make([]byte, 32<<10)
 	for {
@@ -83,13 +84,14 @@ func (s *stream) record() {
 	}
 }
 
-// put writes a text, or nothing of it if the other end is gone: what it reads will tell.
+// put writes text. It ignores write errors, which later reads reveal.
 func (s *stream) put(text string) {
 	_ = s.SetWriteDeadline(time.Now().Add(patience))
 	_, _ = io.WriteString(s, text)
 }
 
-// putLater is put in the background, for what may not be taken at once, or at all. What is put then comes behind it.
+// putLater writes in the background, for data that the peer may read late or never. Later writes
+// are ordered after it.
 func (s *stream) putLater(text string, then func()) {
 	before, done := s.busy, make(chan struct{})
 	s.busy = done
@@ -103,7 +105,7 @@ func (s *stream) putLater(text string, then func()) {
 	}()
 }
 
-// written waits until nothing is written any more.
+// written waits for the background write to end.
 func (s *stream) written() {
 	if s.busy != nil {
 		<-s.busy
@@ -151,7 +153,7 @@ func (l *ledger) listen(t *testing.T) net.Addr {
 	return ln.Addr()
 }
 
-// message is a request or a response as it stood on the wire.
+// message is a request or response as it appeared on the wire.
 type message struct {
 	start    string
 	fields   []field
@@ -161,7 +163,7 @@ type message struct {
 	length int
 
 	body   []byte // as far as it was read
-	chunks []byte // of it, what came in whole chunks
+	chunks []byte // the part of the body that arrived in complete chunks
 	at     int    // where the next chunk begins
 }
 
@@ -199,7 +201,7 @@ func (m *message) options(name string) (out []string) {
 	return out
 }
 
-// status of a response; 0 of a request.
+// status returns the status of a response, or 0 for a request.
 func (m *message) status() int {
 	version, rest, _ := strings.Cut(m.start, " ")
 	code, _, ok := strings.Cut(rest, " ")
@@ -212,8 +214,8 @@ func (m *message) status() int {
 
 const headEnd = "\r\n\r\n"
 
-// parseHead reads the head at the front of b, more strictly than anybody needs to: all of it was written by the front.
-// n is 0 if it is not there yet.
+// parseHead parses the header section at the start of b. It is very strict, because the front wrote
+// all of it. n is 0 if the section is incomplete.
 func parseHead(b []byte) (m *message, n int, err error) {
 	before, _, ok := bytes.Cut(b, []byte(headEnd))
 	if !ok {
@@ -264,8 +266,8 @@ func (m *message) frame(otherwise framing) error {
 	return nil
 }
 
-// read decodes as much of the body as is there; it may be called again with what was added. used is how many bytes of b
-// it took if it is there in whole (done).
+// read decodes the available part of the body and may be called again with more data. If the body
+// is complete (done), used is the number of bytes of b that it consumed.
 func (m *message) read(b []byte, ended error) (used int, done bool, err error) {
 	switch m.kind {
 	case sized:
@@ -280,7 +282,7 @@ func (m *message) read(b []byte, ended error) (used int, done bool, err error) {
 	return 0, true, nil
 }
 
-// readChunks goes on behind the last chunk that was there in whole.
+// readChunks resumes after the last complete chunk.
 func (m *message) readChunks(b []byte) (used int, done bool, err error) {
 	for {
 		line, more, ok := bytes.Cut(b[m.at:], crlf)
@@ -300,7 +302,7 @@ func (m *message) readChunks(b []byte) (used int, done bool, err error) {
 			return 0, false, nil
 		}
 		if !bytes.Equal(more[n:n+2], crlf) {
-			return 0, false, errors.New("no CR LF behind a chunk")
+			return 0, false, errors.New("no CR LF after a chunk")
 		}
 		m.chunks = m.body
 		m.at += len(line) + 2 + n + 2
@@ -309,7 +311,7 @@ func (m *message) readChunks(b []byte) (used int, done bool, err error) {
 
 var crlf = []byte("\r\n")
 
-// readTrailers reads what stands behind the last chunk.
+// readTrailers reads the trailers after the last chunk.
 func (m *message) readTrailers(b, rest []byte) (used int, done bool, err error) {
 	if bytes.HasPrefix(rest, crlf) {
 		return len(b) - len(rest) + 2, true, nil

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// fullRoom returns a front with room for seven clients and a peer, and seven clients that have sent that.
+// fullRoom returns a front whose connection limit allows seven clients and a peer, and seven
+// connected clients that have each written sent.
 func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
 	l.addPhysical("web", "app", "http://10.0.0.9:80")
 	l.serve("10.0.0.9:80", named("app"))
@@ -42,7 +43,7 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 			fullRoom(l, sent)
 			began := time.Now()
 			if r, took := l.get("/"), time.Since(began); r.StatusCode != 200 || took < want || took > want+2*evictInterval {
-				t.Errorf("behind those who have sent %q: %s after %v, want %v", sent, r.Status, took, want)
+				t.Errorf("after other clients sent %q: got %s after %v, want %v", sent, r.Status, took, want)
 			}
 		})
 	}
@@ -61,7 +62,7 @@ func TestClientsTakeTurnsAtConnectionLimit(t *testing.T) {
 		began := time.Now()
 		_, _ = io.WriteString(next, wholeGET)
 		if r := l.read(next, "GET"); r.Close || time.Since(began) >= evictInterval {
-			t.Errorf("the one that has waited is answered after %v, and told to close: %v", time.Since(began), r.Close)
+			t.Errorf("the waiting client got its response after %v, with Connection: close %v", time.Since(began), r.Close)
 		}
 	})
 }
@@ -83,7 +84,7 @@ func TestStuckConnectionLimitRejectsAllButAgents(t *testing.T) {
 		}
 		synctest.Wait()
 		if open, waited := h.Crowd(); open != 0 || waited != 2 || l.get("/").StatusCode != 200 {
-			t.Errorf("when all have gone %d are open, and %d have waited", open, waited)
+			t.Errorf("after all clients left: got %d open and %d waited, want 0 and 2", open, waited)
 		}
 	})
 }
@@ -94,10 +95,10 @@ func TestConnectionLimitFromResources(t *testing.T) {
 		room           Room
 		requests, want int
 	}{
-		{"with few files each has two", Room{Files: 256}, 0, 104},
-		{"with many, idle ones have one", Room{Files: 20000}, 0, 18590},
-		{"and busy ones two", Room{Files: 20000}, 9359, 9359},
-		{"memory may end first", Room{Files: 20000, Conns: 500}, 0, 500},
+		{"few descriptors: two per connection", Room{Files: 256}, 0, 104},
+		{"many descriptors: one per idle connection", Room{Files: 20000}, 0, 18590},
+		{"many descriptors: two per busy connection", Room{Files: 20000}, 9359, 9359},
+		{"memory is the tighter limit", Room{Files: 20000, Conns: 500}, 0, 500},
 	} {
 		if got := row.room.Most(row.requests); got != row.want {
 			t.Errorf("%s: %d, want %d", row.what, got, row.want)

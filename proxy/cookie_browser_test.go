@@ -21,8 +21,8 @@ import (
 	"backhand/proxy/internal/certtest"
 )
 
-// A browser that goes from https to http, or back, stays with its member: a site has pages of both, or a script that polls by the
-// other one. The name is no local one, for which browsers make exceptions.
+// A browser keeps its member when it switches between https and http, as on a site that mixes both.
+// The host name is not a local one, because browsers treat those specially.
 func TestABrowserStaysWithItsMemberByHTTPAndHTTPS(t *testing.T) {
 	hosts.Need(t, "chromium")
 	var members []node.Physical
@@ -61,12 +61,12 @@ func TestABrowserStaysWithItsMemberByHTTPAndHTTPS(t *testing.T) {
 		way := []string{first, "http", "https", "http", "https"}
 		said := browse(t, way, urls)
 		if len(slices.Compact(slices.Clone(said))) != 1 {
-			t.Errorf("by %v, a browser is served by %v", way, said)
+			t.Errorf("schemes %v: got members %v, want only one", way, said)
 		}
 	}
 }
 
-// browse opens one page after another in a Chromium of our own, and returns what each says.
+// browse opens the pages in order in a new Chromium and returns what each page reports.
 func browse(t *testing.T, way []string, urls map[string]string) (said []string) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
@@ -78,7 +78,7 @@ func browse(t *testing.T, way []string, urls map[string]string) (said []string) 
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-quic", true),
 	)
-	runtime.LockOSThread() // Chromium is killed when the thread ends that has started it, and others end threads that they get
+	runtime.LockOSThread() // Chromium is killed if the thread that started it exits, so keep other goroutines off it
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), opts...)
 	defer stop()

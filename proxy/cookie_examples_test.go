@@ -20,7 +20,7 @@ const appKey = "correct-horse-battery-staple"
 
 func appCookie() *proxy.Cookie { return proxy.NewCookie("athena", []byte(appKey)) }
 
-// documented returns the line by which a program of that language makes a cookie, as the example tells people to.
+// documented returns the line of code that the example gives for creating a cookie in a language.
 func documented(t *testing.T, language string) string {
 	t.Helper()
 	file, err := os.ReadFile("../contrib/examples/cookie.toml")
@@ -36,7 +36,7 @@ func documented(t *testing.T, language string) string {
 	return ""
 }
 
-// Programs make the cookie as the example tells them, and it is what we take.
+// The proxy accepts the cookies that the documented code creates.
 func TestDocumentedCookieExamples(t *testing.T) {
 	for _, tc := range []struct {
 		language string
@@ -62,14 +62,14 @@ func TestDocumentedCookieExamples(t *testing.T) {
 				got, err := appCookie().Verify(string(out), time.Now())
 				left := time.Until(got.Expires)
 				if got.Expires = in.Expires; got != in || err != nil || left < time.Hour-time.Minute || left > time.Hour {
-					t.Errorf("%s says %q, which is read as %+v, %v", tc.language, out, got, err)
+					t.Errorf("%s printed %q, which verifies as %+v, %v", tc.language, out, got, err)
 				}
 			}
 		})
 	}
 }
 
-// The line for Go is this one.
+// This test contains and runs the documented Go line.
 func TestDocumentedCookieExampleInGo(t *testing.T) {
 	own, err := os.ReadFile("cookie_examples_test.go")
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// withEchoes is a front whose farm web has app1 and app2, both of which say what they got, and the chain takes app2.
+// withEchoes starts a front whose farm web has app1 and app2, which echo the request. The chain
+// picks app2.
 func withEchoes(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
@@ -34,12 +35,13 @@ func withEchoes(l *lab) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// A member sees the cookie that names it, or its farm, and no other one; what stands beside it stays as it is.
+// A member receives a routing cookie only if it names the member or its farm. Other cookies are
+// unchanged.
 func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withEchoes(l)
 		app1, stay1, app2, web := wants(Stick, "app1"), wants(Stay, "app1"), wants(Stay, "app2"), wants(Move, "web")
-		gold := wants(Move, "gold") // a farm that nobody knows
+		gold := wants(Move, "gold") // an unknown farm
 		for _, tc := range []struct {
 			what   string
 			fields []string
@@ -48,11 +50,11 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 		}{
 			{"no Cookie field", nil, "app2", nil},
 			{"no such cookie", []string{"Cookie: a=1;b=2 ;; c"}, "app2", []string{"a=1;b=2 ;; c"}},
-			{"a name that begins or ends so", []string{"Cookie: athena2=1; xathena=2; ATHENA=3"}, "app2", []string{"athena2=1; xathena=2; ATHENA=3"}},
-			{"names that end or begin with it and are none for any", []string{"Cookie: x.athena=1; a=b?athena=2; c=athena; athena-2=3"}, "app2", []string{"x.athena=1; a=b?athena=2; c=athena; athena-2=3"}},
-			{"what Python takes for it, behind a blank", []string{"Cookie: b=2; a=1 athena=" + gold}, "app2", []string{"b=2"}},
-			{"what some take for it, behind a comma", []string{"Cookie: a=1,athena =" + app1 + "; b=2"}, "app2", []string{"b=2"}},
-			{"what PHP takes for it, as an array", []string{"Cookie: athena[x]=" + gold + "; b=2"}, "app2", []string{"b=2"}},
+			{"similar names", []string{"Cookie: athena2=1; xathena=2; ATHENA=3"}, "app2", []string{"athena2=1; xathena=2; ATHENA=3"}},
+			{"names that contain it but that no parser confuses with it", []string{"Cookie: x.athena=1; a=b?athena=2; c=athena; athena-2=3"}, "app2", []string{"x.athena=1; a=b?athena=2; c=athena; athena-2=3"}},
+			{"after a space, as Python parses it", []string{"Cookie: b=2; a=1 athena=" + gold}, "app2", []string{"b=2"}},
+			{"after a comma, as some parsers accept it", []string{"Cookie: a=1,athena =" + app1 + "; b=2"}, "app2", []string{"b=2"}},
+			{"as a PHP array", []string{"Cookie: athena[x]=" + gold + "; b=2"}, "app2", []string{"b=2"}},
 			{"its own", []string{"Cookie: a=1; athena=" + app1 + ";b"}, "app1", []string{"a=1; athena=" + app1 + ";b"}},
 			{"its own, in quotes", []string{`Cookie: athena="` + app1 + `"`}, "app1", []string{`athena="` + app1 + `"`}},
 			{"its farm's", []string{"Cookie: athena=" + web}, "app2", []string{"athena=" + web}},
@@ -63,11 +65,11 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 			{"a name alone", []string{"Cookie: athena; b=2"}, "app2", []string{"b=2"}},
 			{"nothing else in the field", []string{"Cookie: athena=" + gold}, "app2", nil},
 			{"nothing else in one of two fields", []string{"Cookie: athena=" + gold, "Cookie: a=1"}, "app2", []string{"a=1"}},
-			{"odd ones around it", []string{`Cookie: ;a = "x y" ;athena=` + gold + `;  b=é;c`}, "app2", []string{`;a = "x y" ;  b=é;c`}},
+			{"malformed cookies around it", []string{`Cookie: ;a = "x y" ;athena=` + gold + `;  b=é;c`}, "app2", []string{`;a = "x y" ;  b=é;c`}},
 			{"the last one", []string{"Cookie: a=1; athena=" + gold}, "app2", []string{"a=1"}},
 			{"white space around its name", []string{"Cookie: a=1;\tathena\t= " + gold + " ; b=2"}, "app2", []string{"a=1; b=2"}},
 			{"the tenth", []string{"Cookie: " + strings.Repeat("athena=x; ", 9) + "athena=" + app2}, "app2", nil},
-			{"one for whom it is moved away from", []string{"Cookie: athena=" + stay1 + "; a=1"}, "app2", []string{"a=1"}},
+			{"a cookie for a member that the request is moved away from", []string{"Cookie: athena=" + stay1 + "; a=1"}, "app2", []string{"a=1"}},
 		} {
 			down := tc.server == "app2" && strings.Contains(strings.Join(tc.fields, ""), stay1)
 			l.see("front", nil, app1Is(node.Standing{Down: down}))
@@ -79,7 +81,7 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	})
 }
 
-// What is removed leaves no trace of where it was.
+// Removing the cookie leaves no stray separators.
 func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 	x := &exchange{}
 	x.site = newSite(&Site{Cookie: testCookie()})
@@ -92,14 +94,13 @@ func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 		"theme=athena;; b":         "Cookie: theme=athena;; b\r\n",
 		"athena=x; theme=athena ;": "Cookie: theme=athena ;\r\n",
 	} {
-		f := &sectionOf("Cookie: " + value).Fields[1] // behind Host
+		f := &sectionOf("Cookie: " + value).Fields[1] // Fields[0] is Host
 		if got := string(x.appendCookies([]byte("A: b\r\n"), f, &x.at)); got != "A: b\r\n"+want {
 			t.Errorf("%q becomes %q, want %q", value, got, want)
 		}
 	}
 }
 
-// An address outside sees none.
 func TestForwardURLSeesNoCookie(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withEchoes(l)
@@ -109,12 +110,13 @@ func TestForwardURLSeesNoCookie(t *testing.T) {
 		l.see("front", nil, app1Is(isOff))
 		got := l.get("/", carries(wants(Stick, "app1"), wants(Move, "web")))
 		if d := cmp.Diff([]string{"a=1; b=2"}, field(got.body, "Cookie")); d != "" || !strings.HasPrefix(got.body, "GET /away.html\n") {
-			t.Errorf("it sees (-want +got):\n%s\n%s", d, got.body)
+			t.Errorf("cookies at the fallback URL (-want +got):\n%s\n%s", d, got.body)
 		}
 	})
 }
 
-// Without a route nothing is decided by it; but who is not named does not see it.
+// Without a route the cookie does not affect routing, but it is still hidden from members that it
+// does not name.
 func TestCookieWithoutARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -138,7 +140,7 @@ func TestCookieWithoutARoute(t *testing.T) {
 	})
 }
 
-// Over a hop the front has decided who gets the request and what of its cookies. The agent there removes nothing.
+// On a hop, the front selects the member and filters the cookies. The member agent removes nothing.
 func TestCookieOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -152,20 +154,20 @@ func TestCookieOverAHop(t *testing.T) {
 		named, other := wants(Stick, "www1"), wants(Stick, "www2")
 		got := l.get("/", carries(named, other))
 		if d := cmp.Diff([]string{strings.TrimPrefix(carries(named), "Cookie: ")}, field(got.body, "Cookie")); d != "" {
-			t.Errorf("behind the hop is seen (-want +got):\n%s", d)
+			t.Errorf("cookies after the hop (-want +got):\n%s", d)
 		}
 		l.outcome()
 		if o := l.last["www1"]; !o.Hop || o.Cookies != nil {
 			t.Errorf("the member's outcome: %+v", o)
 		}
-		own := l.sendTo("10.0.0.2:80", clientAddr, request("GET", "/", carries(named))) // a client of its own
+		own := l.sendTo("10.0.0.2:80", clientAddr, request("GET", "/", carries(named))) // a direct client of the member
 		if d := cmp.Diff([]string{"a=1; b=2"}, field(own.body, "Cookie")); d != "" {
-			t.Errorf("of a client of its own is seen (-want +got):\n%s", d)
+			t.Errorf("cookies from a direct client (-want +got):\n%s", d)
 		}
 	})
 }
 
-// In HTTP/2, of the client and of the member.
+// Routing cookies work with HTTP/2 clients and members.
 func TestCookieInHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -179,7 +181,7 @@ func TestCookieInHTTP2(t *testing.T) {
 		tr := l.h2()
 		for _, tc := range []struct {
 			value, want string
-			host        string // by which it is known who answered
+			host        string // identifies the member that responded
 		}{
 			{wants(Stick, "app2"), "a=1; athena={}; b=2", "app2"},
 			{wants(Stick, "app3"), "a=1; b=2", "app1"},
@@ -191,13 +193,13 @@ func TestCookieInHTTP2(t *testing.T) {
 				t.Errorf("%s sees (-want +got):\n%s\n%s", tc.host, d, got)
 			}
 			if o := l.outcome(); o.Member == nil || o.Member.Name != tc.host || o.Proto != "HTTP/2.0" {
-				t.Errorf("answered by %+v over %s, want %s", o.Member, o.Proto, tc.host)
+				t.Errorf("got by %+v over %s, want %s", o.Member, o.Proto, tc.host)
 			}
 		}
 	})
 }
 
-// A connection that is upgraded is bound, and its head cleared, like any other.
+// An upgrade request is routed by its cookie and filtered like any other.
 func TestCookieOfAnUpgrade(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -226,7 +228,7 @@ func TestCookieOfAnUpgrade(t *testing.T) {
 			}()
 			r := bufio.NewReader(c)
 			if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
-				t.Fatalf("%+v, %v", res, err)
+				t.Fatalf("got %+v, %v", res, err)
 			}
 			readLine(t, r, "hello")
 			if d := cmp.Diff([]string{tc.name, tc.sees}, <-saw); d != "" {
@@ -237,7 +239,6 @@ func TestCookieOfAnUpgrade(t *testing.T) {
 	})
 }
 
-// Requests with cookies of others only cost nothing more, where one is looked for.
 func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
 	member := listenLoopback(t, func(c net.Conn) {
@@ -269,7 +270,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	p := newPlainClient(t, ln.Addr().String())
 	p.request = []byte(strings.Replace(plainGET, "\r\n\r\n", "\r\nCookie: PHPSESSID=0a000002; theme=athena; x\r\n\r\n", 1))
-	info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random
+	info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 	race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 	if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 		t.Errorf("a request allocates %v times", n)

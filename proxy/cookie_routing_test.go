@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// wants returns the value of a cookie that counts for an hour.
+// wants returns a cookie value that is valid for an hour.
 func wants(do, target string) string { return saidBy(testCookie(), do, target) }
 
 func saidBy(c *Cookie, do, target string) string {
@@ -24,7 +24,7 @@ func saidBy(c *Cookie, do, target string) string {
 	return v
 }
 
-// carries is a Cookie field with these values, and cookies of others around them.
+// carries returns a Cookie header with these values between unrelated cookies.
 func carries(values ...string) string {
 	f := "Cookie: a=1"
 	for _, v := range values {
@@ -33,8 +33,8 @@ func carries(values ...string) string {
 	return f + "; b=2"
 }
 
-// withFarms is a front with two farms: web of app1, app2 and app3, of which its chain takes app3 first, then app2; and gold of
-// gold1 and gold2, of which it takes gold2 first. Somebody is at sorryAddr.
+// withFarms starts a front with the farms web (app3, app2, app1, in order of preference) and gold
+// (gold2, gold1), and a server at sorryAddr.
 func withFarms(l *lab, change ...func(*Site)) *Handler {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "app3", "gold1", "gold2"} {
@@ -57,12 +57,12 @@ func withFarms(l *lab, change ...func(*Site)) *Handler {
 
 type cookieCase struct {
 	what     string
-	field    string // of the request
-	off      string // forwards of app1
+	field    string // request header
+	off      string // fallbacks of app1
 	down     string
 	farms    []node.FarmInfo
 	standing map[string]node.Standing
-	body     string // a part of it
+	body     string // expected substring
 	results  []string
 }
 
@@ -75,17 +75,17 @@ func (tc *cookieCase) check(t *testing.T, l *lab) {
 	l.see("front", tc.farms, tc.standing)
 	got := l.get("/a", tc.field)
 	if o := l.outcome(); !strings.Contains(got.body, tc.body) || !cmp.Equal(tc.results, o.Cookies) {
-		t.Errorf("%s: answered %d %q, and the cookies were %q; want %q and %q", tc.what, got.StatusCode, got.body, o.Cookies, tc.body, tc.results)
+		t.Errorf("%s: got %d %q, and the cookies were %q; want %q and %q", tc.what, got.StatusCode, got.body, o.Cookies, tc.body, tc.results)
 	}
 }
 
-// What app1 is, as its cookies must cope with it.
+// app1Is returns a standing map that sets the state of app1.
 func app1Is(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s} }
 
 const memberTakesNone = `A cookie pins this request to a member of farm "web" that is unavailable.`
 
-// mod_athena: to be sticky, to be sticky while the server is up, and to move to another farm are three instructions, and none
-// counts without the secret key.
+// As in mod_athena, sticky, sticky while up, and move to a farm are three distinct instructions,
+// and each requires the secret key.
 func TestAthena18StickyStickyWhileUpAndMoveToFarmAreDistinguishableAndNeedTheSecretKey(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -133,9 +133,9 @@ func TestCookiesThatNameAMember(t *testing.T) {
 			{what: "stick, draining", field: stick, off: away, down: closed, standing: app1Is(isDrain), body: "app1", results: []string{"stick"}},
 			{what: "stay, draining", field: stay, standing: app1Is(isDrain), body: "app1", results: []string{"stay"}},
 			{what: "no cookie, draining", field: "A: b", standing: map[string]node.Standing{"app3": isDrain}, body: "app2"},
-			{what: "stay, off: its forward is for those who insist", field: stay, off: away, standing: app1Is(isOff), body: "app3", results: []string{"moved"}},
+			{what: "stay, off: the fallback applies only to stick", field: stay, off: away, standing: app1Is(isOff), body: "app3", results: []string{"moved"}},
 			{what: "stay, out", field: stay, down: closed, standing: app1Is(isOut), body: "app3", results: []string{"moved"}},
-			{what: "nobody of that name", field: carries(wants(Stick, "app9")), body: "app3", results: []string{"no_member"}},
+			{what: "an unknown member", field: carries(wants(Stick, "app9")), body: "app3", results: []string{"no_member"}},
 			{what: "a name that looks like a pattern", field: carries(wants(Stick, "app*")), body: "app3", results: []string{"no_member"}},
 			{what: "a member of another farm", field: carries(wants(Stay, "gold1")), body: "app3", results: []string{"no_member"}},
 			{
@@ -159,10 +159,10 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 		for _, tc := range []cookieCase{
 			{what: "the farm of the route", field: carries(wants(Move, "web")), body: "app3", results: []string{"farm"}},
 			{
-				what: "a farm of the file of which nobody is known", field: carries(wants(Move, "bronze")),
+				what: "a configured farm without known members", field: carries(wants(Move, "bronze")),
 				body: `No member of farm "bronze" is available`, results: []string{"farm"},
 			},
-			{what: "a farm that nobody knows", field: carries(wants(Move, "silver")), body: "app3", results: []string{"no_farm"}},
+			{what: "an unknown farm", field: carries(wants(Move, "silver")), body: "app3", results: []string{"no_farm"}},
 			{
 				what: "a farm that is off", field: carries(gold), farms: []node.FarmInfo{farm("gold", isOff, away, "")},
 				body: toAway, results: []string{"farm"},
@@ -175,11 +175,11 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 				what: "a farm that is down, without a forward", field: carries(gold), farms: []node.FarmInfo{farm("gold", isDown, "", "")},
 				body: `No member of farm "gold" is available`, results: []string{"farm"},
 			},
-			{what: "and a member of it", field: carries(gold, wants(Stick, "gold1")), body: "gold1", results: []string{"farm", "stick"}},
-			{what: "and a member of it, first", field: carries(wants(Stay, "gold1"), gold), body: "gold1", results: []string{"stay", "farm"}},
-			{what: "and a member of another one", field: carries(gold, wants(Stick, "app1")), body: "gold2", results: []string{"farm", "no_member"}},
+			{what: "a farm, then one of its members", field: carries(gold, wants(Stick, "gold1")), body: "gold1", results: []string{"farm", "stick"}},
+			{what: "a member, then its farm", field: carries(wants(Stay, "gold1"), gold), body: "gold1", results: []string{"stay", "farm"}},
+			{what: "a farm and a member of another farm", field: carries(gold, wants(Stick, "app1")), body: "gold2", results: []string{"farm", "no_member"}},
 			{
-				what: "one that nobody knows, and a member of the route's", field: carries(wants(Move, "silver"), wants(Stick, "app1")),
+				what: "an unknown farm and a member of the route's farm", field: carries(wants(Move, "silver"), wants(Stick, "app1")),
 				body: "app1", results: []string{"no_farm", "stick"},
 			},
 		} {
@@ -188,7 +188,7 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 	})
 }
 
-// Of several the first that is valid counts, and no more than eight are looked at.
+// The first valid cookie wins, and at most eight are examined.
 func TestSeveralCookies(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -219,7 +219,7 @@ func TestSeveralCookies(t *testing.T) {
 			t.Fatal(err)
 		}
 		(&cookieCase{what: "not yet expired", field: carries(early), body: "app1", results: []string{"stick"}}).check(t, l)
-		time.Sleep(2 * time.Second) // in the bubble's time
+		time.Sleep(2 * time.Second) // fake time
 		(&cookieCase{what: "expired", field: carries(early), body: "app3", results: []string{"expired"}}).check(t, l)
 	})
 }
@@ -231,7 +231,7 @@ func repeat(s string, n int) (list []string) {
 	return list
 }
 
-// Without [cookie], and over a hop, nobody looks at it.
+// The cookie is ignored without [cookie] and on a hop.
 func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l, func(s *Site) { s.Cookie = nil })
@@ -239,7 +239,7 @@ func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	})
 }
 
-// To whom a request sticks it is offered once, and to nobody else; who only stays goes on to the others.
+// With stick, a request is tried once on the named member only. With stay, it is retried on others.
 func TestCookiesAndConnectionsThatFail(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -258,19 +258,19 @@ func TestCookiesAndConnectionsThatFail(t *testing.T) {
 			{"stick, a moment later", carries(wants(Stick, "dead")), 0, 502, "Could not connect to a member of farm", 1, []string{"stick"}},
 			{"stick", carries(wants(Stick, "dead")), time.Hour / 2, 502, "Could not connect to a member of farm", 1, []string{"stick"}},
 		} {
-			time.Sleep(tc.wait) // in the bubble's time
+			time.Sleep(tc.wait) // fake time
 			l.see("front", nil, nil)
 			got := l.get("/", tc.field)
 			o := l.outcome()
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) || o.Attempts != tc.attempts || !cmp.Equal(tc.results, o.Cookies) {
-				t.Errorf("%s: answered %d %q after %d attempts, cookies %q; want %d %q, %d, %q", tc.what, got.StatusCode, got.body,
+				t.Errorf("%s: got %d %q after %d attempts, cookies %q; want %d %q, %d, %q", tc.what, got.StatusCode, got.body,
 					o.Attempts, o.Cookies, tc.status, tc.body, tc.attempts, tc.results)
 			}
 		}
 	})
 }
 
-// An answer upon which the route would ask somebody else is an answer, if nobody else may be asked.
+// A status listed in retry_on is returned to the client if the cookie allows no other member.
 func TestCookiesAndRetries(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l, func(s *Site) {
@@ -287,13 +287,13 @@ func TestCookiesAndRetries(t *testing.T) {
 		}{{Stay, "app3", 2, "moved"}, {Stick, "busy\n", 1, "stick"}} {
 			got := l.get("/", carries(wants(tc.do, "busy")))
 			if o := l.outcome(); got.body != tc.body || o.Attempts != tc.attempts || !cmp.Equal([]string{tc.result}, o.Cookies) {
-				t.Errorf("%s: answered %d %q after %d attempts, cookies %q", tc.do, got.StatusCode, got.body, o.Attempts, o.Cookies)
+				t.Errorf("%s: got %d %q after %d attempts, cookies %q", tc.do, got.StatusCode, got.body, o.Attempts, o.Cookies)
 			}
 		}
 	})
 }
 
-// A node keeps those who are bound to it while it drains; one whose beats do not come is asked by those who stick to it alone.
+// A draining node keeps its bound clients. A node with missing heartbeats gets only stick requests.
 func TestCookiesThatNameNodes(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -313,7 +313,7 @@ func TestCookiesThatNameNodes(t *testing.T) {
 			what, do, target string
 			state            node.State
 			silent           time.Duration
-			down             bool // our own origin
+			down             bool // the local origin is down
 			body             string
 			result           string
 		}{
@@ -336,13 +336,13 @@ func TestCookiesThatNameNodes(t *testing.T) {
 			l.see("front", nil, nil)
 			got := l.get("/", carries(wants(tc.do, tc.target)))
 			if o := l.outcome(); !strings.Contains(got.body, tc.body) || !cmp.Equal([]string{tc.result}, o.Cookies) {
-				t.Errorf("%s: answered %d %q, cookies %q; want %q, %s", tc.what, got.StatusCode, got.body, o.Cookies, tc.body, tc.result)
+				t.Errorf("%s: got %d %q, cookies %q; want %q, %s", tc.what, got.StatusCode, got.body, o.Cookies, tc.body, tc.result)
 			}
 		}
 	})
 }
 
-// What explain tells is what becomes of a request.
+// Explain matches what happens to a real request.
 func TestExplainCookies(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := withFarms(l)
@@ -381,7 +381,7 @@ func TestExplainCookies(t *testing.T) {
 					{Move, "gold", until, "farm", "the request goes to this farm"},
 				}, Chosen: "gold2", Steps: 1,
 			}},
-			{"a name that does something to terminals", []string{wants(Stick, "a\x1b[m\u202e")}, nil, told{
+			{"a name with terminal control characters", []string{wants(Stick, "a\x1b[m\u202e")}, nil, told{
 				Orders: []Ordered{{Stick, "a\ufffd[m\ufffd", until, "no_member", "ignored: the farm has no member with that name"}},
 				Chosen: "app3", Steps: 1,
 			}},
@@ -397,23 +397,24 @@ func TestExplainCookies(t *testing.T) {
 			}
 		}
 		if l.outcomes() != 0 {
-			t.Error("explaining counts")
+			t.Error("Explain was counted as a request")
 		}
 	})
 }
 
-// A host that was set up anew under its old name, at another address, is another node, and the one before is still listed.
+// A host reinstalled with the same name at another address is a new node, and the old node is still
+// listed.
 func TestCookiePrefersAvailableMemberOfSameName(t *testing.T) {
 	for _, tc := range []struct {
 		what  string
-		left  string // which of the two has left, by its id: the first of the page, or the second
+		left  string // ID of the node that left, which sorts first or second
 		do    string
-		heard time.Duration // how long ago that was heard which has not left
+		heard time.Duration // age of the remaining node's last heartbeat
 	}{
 		{"stick, and the first has left", "node-a", Stick, 0},
 		{"stick, and the second has left", "node-b", Stick, 0},
 		{"stay, and the first has left", "node-a", Stay, 0},
-		{"stick, and the one that is there is silent", "node-a", Stick, time.Hour},
+		{"stick, and the remaining node is silent", "node-a", Stick, time.Hour},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr)
@@ -434,7 +435,7 @@ func TestCookiePrefersAvailableMemberOfSameName(t *testing.T) {
 			s.Cookie = testCookie()
 			l.agent("front", frontAddr, s)
 			if got := l.get("/", carries(wants(tc.do, "www1"))); got.body != want {
-				t.Errorf("%s: answered %d %q, want %q", tc.what, got.StatusCode, got.body, want)
+				t.Errorf("%s: got %d %q, want %q", tc.what, got.StatusCode, got.body, want)
 			}
 		})
 	}

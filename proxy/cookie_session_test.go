@@ -16,7 +16,7 @@ import (
 	"backhand/candidacy"
 )
 
-// A client comes back to the member that has served it, as long as that one is there.
+// A client returns to the same member as long as that member is available.
 func TestSessionCookie(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -59,11 +59,11 @@ func TestSessionCookie(t *testing.T) {
 	})
 }
 
-// What backhand says of its own accord leads nobody anywhere.
+// A response that the proxy generates itself sets no session cookie.
 func TestNoSessionCookieWithoutAMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
-		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // where nobody listens
+		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // nothing listens here
 		l.agent("front", frontAddr, l.toWeb("addSession"))
 		got := l.get("/")
 		if got.StatusCode < 500 || strings.Join(got.Header["Set-Cookie"], "") != "" {
@@ -72,7 +72,7 @@ func TestNoSessionCookieWithoutAMember(t *testing.T) {
 	})
 }
 
-// given returns the names of the cookies that a response gives, and the last one.
+// given returns the names of the cookies that a response sets, and the last cookie.
 func given(res *http.Response) (names []string, last *http.Cookie) {
 	for _, c := range res.Cookies() {
 		names, last = append(names, c.Name), c
@@ -80,7 +80,7 @@ func given(res *http.Response) (names []string, last *http.Cookie) {
 	return names, last
 }
 
-// Over both versions of HTTP, from members with an agent of their own, and beside what the origin itself says.
+// The session cookie is set over a hop, for both HTTP versions, alongside the origin's cookies.
 func TestSessionCookieOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -95,7 +95,7 @@ func TestSessionCookieOverAHop(t *testing.T) {
 			}))
 		}
 		for _, n := range l.nodes[1:] {
-			s := l.toWeb("addSession OTHER") // a hop takes no route
+			s := l.toWeb("addSession OTHER") // routes do not apply to hops
 			s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
 			l.agent(n.Name, n.Addr.String(), s)
 		}
@@ -132,8 +132,8 @@ func TestSessionCookieOverAHop(t *testing.T) {
 	})
 }
 
-// Browsers neither send a Secure cookie over http nor let a response over http replace it. So it is the same cookie for both, unless
-// the file says otherwise.
+// Browsers neither send a Secure cookie over http nor let an http response replace it. So both
+// schemes share one cookie, unless configured otherwise.
 func TestSessionCookieWorksOverHTTPAndHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -156,7 +156,7 @@ func TestSessionCookieWorksOverHTTPAndHTTPS(t *testing.T) {
 	})
 }
 
-// A client that is sent to a member itself needs nothing to be led back there; nor is it for us to give it anything then.
+// A client that is redirected to a member needs no session cookie.
 func TestNoSessionCookieWithARedirect(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -172,11 +172,11 @@ func TestNoSessionCookieWithARedirect(t *testing.T) {
 	})
 }
 
-// The member that answers is the one that counts, not the one that was chosen first and could not be reached.
+// The cookie names the member that responded, not the unreachable one that was tried first.
 func TestSessionCookieAfterAFailure(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
-		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // where nobody listens
+		l.addPhysical("web", "p1", "http://127.0.0.1:8081") // nothing listens here
 		l.addPhysical("web", "p2", "http://127.0.0.1:8082")
 		l.serve("127.0.0.1:8082", named("p2"))
 		h := l.agent("front", frontAddr, l.toWeb("bySession BACKHAND", "addSession"))
@@ -191,11 +191,11 @@ func TestSessionCookieAfterAFailure(t *testing.T) {
 	})
 }
 
-// phpLike is an application that has its sessions in files of its own host, and takes any value of its cookie for one, as PHP does
-// by default. /static does not ask for a session.
+// phpLike is an application that stores sessions locally and, like PHP by default, accepts any
+// cookie value as a session ID. /static does not use a session.
 type phpLike struct {
 	name, cookie string
-	made         *atomic.Int64 // sessions, by all of its hosts
+	made         *atomic.Int64 // sessions created on all hosts
 }
 
 func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -210,7 +210,7 @@ func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s", p.name, session)
 }
 
-// visitor is a browser, as far as these cookies go: the last of a name counts.
+// visitor simulates a browser's cookie jar: the last cookie with a given name wins.
 type visitor struct {
 	l   *lab
 	jar map[string]string
@@ -238,15 +238,15 @@ func (v *visitor) get(path string) (host, session string) {
 	return host, session
 }
 
-// Each visitor has a session of his own, and stays where it is, whatever name the file gives our cookie, and whichever of an
-// application's responses is the first.
+// Each visitor has a separate session and keeps its member, whatever the proxy's cookie is named
+// and whichever response arrives first.
 func TestClientsDoNotShareASession(t *testing.T) {
 	for _, row := range []struct{ cookie, chain string }{
 		{"PHPSESSID", "bySession PHPSESSID, byRandom, addSession PHPSESSID"},
 		{"PHPSESSID", "addSession PHPSESSID, bySession PHPSESSID, byRandom"},
 		{"PHPSESSID", "bySession, byRandom, addSession"},
 		{"PHPSESSID", "bySession, byRandom, addSession PHPSESSID"},
-		{"shop", "bySession shop, byRandom, addSession shop"}, // a name that nobody knows
+		{"shop", "bySession shop, byRandom, addSession shop"}, // a name that is not a well-known session cookie
 	} {
 		t.Run(row.chain, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -273,7 +273,7 @@ func TestClientsDoNotShareASession(t *testing.T) {
 						v.get("/static")
 					}
 					host, session := v.get("/login")
-					if i%3 == 2 { // a picture that was asked for before the login was answered
+					if i%3 == 2 { // an image requested before the login response arrived
 						first := l.get("/static")
 						v.keep(first.Response)
 						host, _, _ = strings.Cut(first.body, " ")
@@ -293,7 +293,7 @@ func TestClientsDoNotShareASession(t *testing.T) {
 	}
 }
 
-// Clients have cookies of the agents of before, which gave them the name that PHP has.
+// Clients may still hold a cookie from older agents, which used PHP's cookie name.
 func TestASharedSessionEnds(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -310,7 +310,7 @@ func TestASharedSessionEnds(t *testing.T) {
 			host, session := v.get("/")
 			for range 5 {
 				if h, s := v.get("/"); h != host || s != session {
-					t.Errorf("who was at %s with the session %s is at %s with %s", host, session, h, s)
+					t.Errorf("the visitor moved from %s with session %s to %s with session %s", host, session, h, s)
 				}
 			}
 			sessions[session] = true
@@ -321,8 +321,8 @@ func TestASharedSessionEnds(t *testing.T) {
 	})
 }
 
-// What the application could take for its own cookie is taken out, over a hop too, and beside the cookie of an instruction; what
-// stands around it stays as it is.
+// A proxy cookie that the application could mistake for its own is removed, also on a hop and next
+// to a routing cookie. Other cookies are unchanged.
 func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"addSession PHPSESSID"})
 	if errs != nil {
@@ -339,8 +339,8 @@ func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 		{"beside the application's", "PHPSESSID=x; " + ours, "PHPSESSID=x", "PHPSESSID=x"},
 		{"in quotes", `PHPSESSID="m439f77c8eef55c57"; a=1`, "a=1", "a=1"},
 		{"the application's own", "a=1;PHPSESSID=m439f77c8eef55c5;b", "a=1;PHPSESSID=m439f77c8eef55c5;b", "a=1;PHPSESSID=m439f77c8eef55c5;b"},
-		{"a name that is nobody's", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57"},
-		{"beside an instruction", "athena=x; " + ours + "; a=1", "a=1", "athena=x; a=1"},
+		{"a name that no application uses", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57", "BACKHAND=m439f77c8eef55c57"},
+		{"next to a routing cookie", "athena=x; " + ours + "; a=1", "a=1", "athena=x; a=1"},
 	} {
 		for _, hopped := range []bool{false, true} {
 			x := &exchange{}
@@ -352,7 +352,7 @@ func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 			if want != "" {
 				want = "Cookie: " + want + "\r\n"
 			}
-			f := &sectionOf("Cookie: " + row.value).Fields[1] // behind Host
+			f := &sectionOf("Cookie: " + row.value).Fields[1] // Fields[0] is Host
 			if got := string(x.appendCookies(nil, f, &x.at)); got != want {
 				t.Errorf("%s, over a hop: %v: %q becomes %q, want %q", row.name, hopped, row.value, got, want)
 			}

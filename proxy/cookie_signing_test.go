@@ -18,10 +18,10 @@ const (
 	olderKey  = "0123456789abcdef"
 )
 
-// testCookie is signed by one of two keys.
+// testCookie returns a Cookie with a current and an older key.
 func testCookie() *Cookie { return NewCookie("athena", []byte(cookieKey), []byte(olderKey)) }
 
-// cookieTime is when the cookies of the tables are looked at, and cookieUntil when they expire.
+// cookieTime is when the test cookies are verified, and cookieUntil when they expire.
 var cookieTime, cookieUntil = time.Unix(1_790_000_000, 0), time.Unix(1_790_003_600, 0)
 
 // The values were made by Python's hmac and urllib.parse.
@@ -46,7 +46,7 @@ func TestCookieValues(t *testing.T) {
 	}
 }
 
-// signedText signs what may be no instruction.
+// signedText signs arbitrary text, which need not be a valid instruction.
 func signedText(key, text string) string {
 	mac := hmac.New(sha256.New, []byte(key))
 	mac.Write([]byte(text))
@@ -95,10 +95,10 @@ func TestInvalidCookies(t *testing.T) {
 		{"more than 512 bytes", sign("v1.stick.1790003600." + strings.Repeat("%61", 160)), malformedCookie},
 		{"no MAC", "v1.stick.1790003600.app1.", malformedCookie},
 		{"a MAC that is cut off", good[:len(good)-1], malformedCookie},
-		{"a MAC that goes on", good + "A", malformedCookie},
+		{"a MAC that is too long", good + "A", malformedCookie},
 		{"a MAC with padding", good + "=", malformedCookie},
 		{"a MAC in the other base64", "v1.stick.1790003600.app1." + strings.Repeat("+", 43), malformedCookie},
-		{"a MAC with bits that say nothing", good[:len(good)-1] + "Z", malformedCookie}, // for Y
+		{"a MAC with nonzero padding bits", good[:len(good)-1] + "Z", malformedCookie}, // Z replaces Y
 	} {
 		_, err := testCookie().Verify(tc.value, cookieTime)
 		var got cookieResult
@@ -108,11 +108,11 @@ func TestInvalidCookies(t *testing.T) {
 	}
 }
 
-// An expired one tells what it said; nobody else's says anything.
+// An expired cookie still yields its instruction. A forged one does not.
 func TestExpiredCookieReturnsItsInstruction(t *testing.T) {
 	in, err := testCookie().Verify(signedText(cookieKey, "v1.farm.1789999999.gold"), cookieTime)
 	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "ignored: expired" {
-		t.Errorf("%+v, %v", in, err)
+		t.Errorf("got %+v, %v", in, err)
 	}
 	if in, err := testCookie().Verify(signedText("somebody-elses-key", "v1.farm.1790003600.gold"), cookieTime); in != (Instruction{}) || err == nil {
 		t.Errorf("a forgery: %+v, %v", in, err)
@@ -148,7 +148,7 @@ func TestCookieKeepsItsKeysOutOfLogs(t *testing.T) {
 	}
 }
 
-// Whatever is signed is read as it was meant, by either key, and by no other.
+// A signed instruction verifies unchanged with either configured key, and with no other key.
 func TestSignedCookiesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := Instruction{
@@ -161,7 +161,7 @@ func TestSignedCookiesRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.ContainsAny(value, " \t\";,\\\r\n") {
-			t.Errorf("%q is no value of a cookie", value)
+			t.Errorf("%q is not a valid cookie value", value)
 		}
 		for _, c := range []*Cookie{testCookie(), NewCookie("x", []byte(olderKey), []byte(cookieKey))} {
 			if got, err := c.Verify(value, cookieTime); got != in || err != nil {
@@ -169,19 +169,19 @@ func TestSignedCookiesRoundTrip(t *testing.T) {
 			}
 		}
 		if _, err := NewCookie("athena", []byte(olderKey)).Verify(value, cookieTime); !errors.Is(err, unsignedCookie) {
-			t.Errorf("%q counts with another key: %v", value, err)
+			t.Errorf("%q with another key: got %v, want unsignedCookie", value, err)
 		}
 	})
 }
 
-// What can be read at all says the same when it is signed anew; whatever a client sends, nothing counts that is not signed.
+// Any value that parses survives signing again, and no unsigned value is accepted.
 func FuzzCookie(f *testing.F) {
 	f.Add("v1.stick.1790003600.app1.1DyPq0HpIPqNvBreH1ybr8uY2lm5j99TPLNJGLBIlyY")
 	f.Add("v1.farm.1790003600.%67old..AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA")
 	f.Fuzz(func(t *testing.T, value string) {
 		in, text, _, ok := parseInstruction(value)
 		if _, err := NewCookie("athena", []byte("a key that nobody knows")).Verify(value, cookieTime); err == nil {
-			t.Errorf("%q counts", value)
+			t.Errorf("%q was accepted with the wrong key", value)
 		}
 		if !ok {
 			return
@@ -197,7 +197,7 @@ func FuzzCookie(f *testing.F) {
 			return
 		}
 		if got, err := testCookie().Verify(again, in.Expires.Add(-time.Minute)); got != in || err != nil {
-			t.Errorf("%q is %+v, signed anew as %q, and read as %+v, %v", value, in, again, got, err)
+			t.Errorf("%q parsed as %+v, was signed again as %q, and verified as %+v, %v", value, in, again, got, err)
 		}
 	})
 }

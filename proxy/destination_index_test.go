@@ -22,10 +22,10 @@ func (v *countingValues) AppendHeader(dst []string, _ string) []string {
 	return dst
 }
 
-// rewriteWork is the work for a site with many rewrites to one directory.
+// rewriteWork measures the cost of a site with many rewrites to one directory.
 type rewriteWork struct {
-	lookups     int // of routes, for one request
-	allocations int // for that request
+	lookups     int // route lookups per request
+	allocations int // per request
 	entrances   int // that the audit examines, per route
 }
 

@@ -16,7 +16,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// Whatever cost the client, or would have, is the member's failure, once; what the client did itself is not.
+// An error that affects the client, or would have without a retry, counts once as a member failure.
+// Errors caused by the client do not count.
 func TestFailures(t *testing.T) {
 	get := "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 	post := "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello"
@@ -28,7 +29,7 @@ func TestFailures(t *testing.T) {
 			}
 		}
 	}
-	// goesOn answers, and then says nothing more, but does not hang up.
+	// goesOn sends the response and then stalls without closing the connection.
 	goesOn := func(answer string) func(int, net.Conn, *bufio.Reader) {
 		return func(n int, c net.Conn, r *bufio.Reader) {
 			answers(answer)(n, c, r)
@@ -38,49 +39,49 @@ func TestFailures(t *testing.T) {
 	const ok, long = "HTTP/1.1 200 X\r\nContent-Length: 2\r\n\r\nok", "HTTP/1.1 200 X\r\nContent-Length: 9\r\n\r\nok"
 	for _, tc := range []struct {
 		what    string
-		member  func(int, net.Conn, *bufio.Reader) // nil: nobody listens
+		member  func(int, net.Conn, *bufio.Reader) // nil: nothing listens
 		request string
-		client  func(net.Conn) // what the client does when it has written; nil: it reads to the end
+		client  func(net.Conn) // runs after the request is written; nil: read the whole response
 		errorOn []int
 		want    int
 	}{
-		{"an answer", answers(ok), get, nil, nil, 0},
+		{"a normal response", answers(ok), get, nil, nil, 0},
 		{"404", says(404, ""), get, nil, nil, 0},
 		{"500", says(500, "x"), get, nil, nil, 1},
-		{"501, which is a lasting fact", says(501, "x"), get, nil, nil, 0},
+		{"501, which is not transient", says(501, "x"), get, nil, nil, 0},
 		{"502", says(502, "x"), get, nil, nil, 1},
 		{"503", says(503, "x"), get, nil, nil, 1},
 		{"504", says(504, "x"), get, nil, nil, 1},
 		{"505", says(505, "x"), get, nil, nil, 0},
 		{"500 to HEAD", says(500, ""), "HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", nil, nil, 1},
-		{"a status that the route names", says(501, "x"), get, nil, []int{501}, 1},
-		{"a status that the route does not name", says(500, "x"), get, nil, []int{501}, 0},
-		{"a status, where the route names none", says(503, "x"), get, nil, []int{}, 0},
+		{"a status in error_on", says(501, "x"), get, nil, []int{501}, 1},
+		{"a status not in error_on", says(500, "x"), get, nil, []int{501}, 0},
+		{"an empty error_on", says(503, "x"), get, nil, []int{}, 0},
 
 		{"no connection", nil, get, nil, nil, 1},
-		{"a connection that ends before an answer", answers(""), post, nil, nil, 1},
-		{"one that ends within the head", answers("HTTP/1.1 200 X\r\nConte"), post, nil, nil, 1},
-		{"one that ends within a body with a length", answers(long), get, nil, nil, 1},
-		{"one that ends within a chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhe"), get, nil, nil, 1},
-		{"one that ends before the last chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n"), get, nil, nil, 1},
-		{"one that ends within an interim response", answers("HTTP/1.1 103 X\r\n\r\n"), post, nil, nil, 1},
-		{"a body up to the connection's end", answers("HTTP/1.1 200 X\r\n\r\nhello"), get, nil, nil, 0},
-		{"a malformed chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"), get, nil, nil, 0}, // the page is to blame
-		{"what is no HTTP", answers("hello\r\n\r\n"), get, nil, nil, 1},
+		{"closed before the response", answers(""), post, nil, nil, 1},
+		{"closed within the headers", answers("HTTP/1.1 200 X\r\nConte"), post, nil, nil, 1},
+		{"closed within a fixed-length body", answers(long), get, nil, nil, 1},
+		{"closed within a chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhe"), get, nil, nil, 1},
+		{"closed before the last chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n"), get, nil, nil, 1},
+		{"closed after an interim response", answers("HTTP/1.1 103 X\r\n\r\n"), post, nil, nil, 1},
+		{"a close-delimited body", answers("HTTP/1.1 200 X\r\n\r\nhello"), get, nil, nil, 0},
+		{"a malformed chunk", answers("HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"), get, nil, nil, 0}, // a fault of the page, not the member
+		{"not HTTP", answers("hello\r\n\r\n"), get, nil, nil, 1},
 		{"two lengths", answers("HTTP/1.1 200 X\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nok"), get, nil, nil, 0},
 		{"a length that is no number", answers("HTTP/1.1 200 X\r\nContent-Length: x\r\n\r\nok"), get, nil, nil, 0},
-		{"more than was announced, which nobody sees", answers(ok + "more"), get, nil, nil, 0},
-		{"a protocol that nobody asked for", answers("HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n"), get, nil, nil, 1},
-		{"no answer in time", swallows, get, nil, nil, 1},
-		{"half a head in time", goesOn("HTTP/1.1 200 X\r\nConte"), get, nil, nil, 1},
+		{"extra bytes beyond Content-Length", answers(ok + "more"), get, nil, nil, 0},
+		{"an unrequested protocol switch", answers("HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n"), get, nil, nil, 1},
+		{"response timeout", swallows, get, nil, nil, 1},
+		{"timeout within the headers", goesOn("HTTP/1.1 200 X\r\nConte"), get, nil, nil, 1},
 		{"a pause in the body that is too long", goesOn(long), get, nil, nil, 1},
 
-		{"a client that goes before the answer", swallows, get, hangUp, nil, 0},
-		{"a client that goes within the answer", goesOn(long), get, readThenHangUp, nil, 0},
-		{"a client that goes within an error", goesOn(strings.Replace(long, "200", "500", 1)), get, readThenHangUp, nil, 1},
+		{"the client disconnects before the response", swallows, get, hangUp, nil, 0},
+		{"the client disconnects during the response", goesOn(long), get, readThenHangUp, nil, 0},
+		{"the client disconnects during an error response", goesOn(strings.Replace(long, "200", "500", 1)), get, readThenHangUp, nil, 1},
 		{"a client that does not read", answers("HTTP/1.1 200 X\r\nContent-Length: 9\r\n\r\n123456789"), get, waitLong, nil, 0},
 		{"a client that does not send its body", swallows, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n", waitLong, nil, 0},
-		{"a client that goes within its body", swallows, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nx", hangUp, nil, 0},
+		{"the client disconnects during its upload", swallows, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\nx", hangUp, nil, 0},
 		{"a client whose body is malformed", swallows, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\nzz\r\n", nil, nil, 0},
 	} {
 		for _, own := range []bool{false, true} {
@@ -119,7 +120,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// readToEnd reads a response, with those before it that are none yet.
+// readToEnd reads any interim responses and the final response.
 func readToEnd(c net.Conn, method string) {
 	for r := bufio.NewReader(c); ; {
 		res, err := http.ReadResponse(r, &http.Request{Method: method})
@@ -132,33 +133,34 @@ func readToEnd(c net.Conn, method string) {
 	}
 }
 
-// hangUp goes away when nothing happens any more.
+// hangUp closes c once everything is blocked.
 func hangUp(c net.Conn) {
 	synctest.Wait()
 	_ = c.Close()
 	time.Sleep(2 * time.Second)
 }
 
-// readThenHangUp goes away when the first bytes of the answer are there.
+// readThenHangUp closes c after the first bytes of the response.
 func readThenHangUp(c net.Conn) {
 	_, _ = c.Read(make([]byte, 1))
 	hangUp(c)
 }
 
-// waitLong does nothing until the front has lost its patience.
+// waitLong waits until the front has timed out.
 func waitLong(c net.Conn) {
 	time.Sleep(10*time.Second + time.Millisecond)
 	hangUp(c)
 }
 
-// On a hop, the front and the agent both count what the origin did, and neither counts a refusal.
+// On a hop, both the front and the member agent count the origin's errors. The front does not count
+// a refusal as a failure.
 func TestFailuresOverAHop(t *testing.T) {
 	for _, tc := range []struct {
 		what, path   string
 		front, agent int
 	}{
-		{"an answer", "/", 0, 0},
-		{"an error of the origin's", "/500", 1, 1},
+		{"a normal response", "/", 0, 0},
+		{"an origin error", "/500", 1, 1},
 		{"an origin that hangs up", "/hangup", 1, 1},
 		{"an origin that cannot be connected to: a refusal", "/", 0, 1},
 	} {
@@ -202,7 +204,7 @@ func TestErrorOnIsChecked(t *testing.T) {
 	})
 }
 
-// Of a head that comes only in part, behind the body of the request before, the log has what came of it.
+// If incomplete headers follow the previous request's body, the log shows the part that arrived.
 func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -226,7 +228,7 @@ func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	})
 }
 
-// answering serves requests by the same bytes, and counts them.
+// answering responds to every request with the same bytes and counts the requests.
 func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -239,7 +241,8 @@ func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	})
 }
 
-// told is what the front tells of faults: member, fault, and whether the answer was refused.
+// told formats the response faults of an outcome: member, farm, kind, and whether the response was
+// rejected.
 func told(o *Outcome) string {
 	var all []string
 	for _, f := range o.Faults {
@@ -257,36 +260,36 @@ const (
 	lfOnly     = "HTTP/1.1 200 OK\nContent-Length: 2\n\nhi"
 )
 
-// An answer that can be read in two ways is asked of one other member, and of no third; the client hears what was wrong, and no
-// member has failed, so that a single page does not put them all out.
+// After an ambiguous response, the request is retried on exactly one other member. The client is
+// told what was wrong. No member failure is counted, so one bad page cannot eject every member.
 func TestAmbiguousResponses(t *testing.T) {
 	for _, tc := range []struct {
 		what           string
 		request        string
-		first, others  string // answers
+		first, others  string // responses
 		status         int
 		asked, unclear int
 		failed         uint64
 		told           string
 	}{
 		{
-			"all say the same", request("GET", "/"), twoLengths, twoLengths, 502, 2, 2, 0,
+			"all members are ambiguous", request("GET", "/"), twoLengths, twoLengths, 502, 2, 2, 0,
 			"a of web content_length_repeated true, b of web content_length_repeated true",
 		},
 		{
-			"the other one answers well", request("GET", "/"), twoLengths, "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 1, 0,
+			"the second member responds correctly", request("GET", "/"), twoLengths, "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 1, 0,
 			"a of web content_length_repeated true",
 		},
 		{
-			"what must not run twice", request("POST", "/", "Content-Length: 0"), twoLengths, twoLengths, 502, 1, 1, 0,
+			"a non-idempotent request", request("POST", "/", "Content-Length: 0"), twoLengths, twoLengths, 502, 1, 1, 0,
 			"a of web content_length_repeated true",
 		},
 		{
-			"chunks that are none", request("GET", "/"), "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵hello", twoLengths, 200, 1, 0, 0,
+			"invalid chunks", request("GET", "/"), "HTTP/1.1 200 OK↵Transfer-Encoding: chunked↵↵hello", twoLengths, 200, 1, 0, 0,
 			"a of web chunk_size true",
 		},
-		{"who speaks no HTTP has failed", request("GET", "/"), "SSH-2.0-x↵", "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 0, 1, ""},
-		{"what is mended is told", request("GET", "/"), lfOnly, twoLengths, 200, 1, 0, 0, "a of web bare_lf false"},
+		{"a non-HTTP response is a member failure", request("GET", "/"), "SSH-2.0-x↵", "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", 200, 2, 0, 1, ""},
+		{"a normalized response is reported", request("GET", "/"), lfOnly, twoLengths, 200, 1, 0, 0, "a of web bare_lf false"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -300,7 +303,7 @@ func TestAmbiguousResponses(t *testing.T) {
 				got := l.send(tc.request)
 				o := l.outcome()
 				if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || o.Unclear != tc.unclear || told(o) != tc.told {
-					t.Errorf("%d, %d asked, %d unclear, told %q; want %d, %d, %d, %q", got.StatusCode, asked.Load(), o.Unclear, told(o),
+					t.Errorf("got status %d, %d requests, %d ambiguous, faults %q; want %d, %d, %d, %q", got.StatusCode, asked.Load(), o.Unclear, told(o),
 						tc.status, tc.asked, tc.unclear, tc.told)
 				}
 				if tc.status == 502 && !strings.Contains(got.body, "Content-Length has more than one value.") {
@@ -314,16 +317,16 @@ func TestAmbiguousResponses(t *testing.T) {
 	}
 }
 
-// Behind other agents it is the same: the front hears what was wrong, and neither blames the agent nor takes its node for one that
-// refuses.
+// The same applies over a hop. The front learns the fault and counts it neither as a failure nor as
+// a refusal of the member agent.
 func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 	for _, tc := range []struct {
 		answer string
 		status int
 		asked  int
 		text   string
-		there  string // told by the agent whose origin it is
-		failed uint64 // requests, as the front counts them: a 502 that is clear is one
+		there  string // faults reported by the member agent
+		failed uint64 // failures counted by the front; an unambiguous 502 is one
 	}{
 		{twoLengths, 502, 2, "Content-Length has more than one value.", "www1 of web content_length_repeated true", 0},
 		{
@@ -348,11 +351,11 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 			o := l.outcome()
 			if got.StatusCode != tc.status || int(asked.Load()) != tc.asked || !strings.Contains(got.body, tc.text) || told(o) != "" ||
 				o.Refusals != 0 || got.Header.Get("Backhand-Refused") != "" {
-				t.Errorf("%q: %d %q, %d asked, %d refusals, told %q, fields %v", tc.answer, got.StatusCode, got.body, asked.Load(), o.Refusals,
+				t.Errorf("%q: got %d %q, %d requests, %d refusals, faults %q, headers %v", tc.answer, got.StatusCode, got.body, asked.Load(), o.Refusals,
 					told(o), got.Header)
 			}
 			if there := told(l.last["www1"]); there != tc.there {
-				t.Errorf("the agent there tells %q, want %q", there, tc.there)
+				t.Errorf("member agent: got faults %q, want %q", there, tc.there)
 			}
 			if n := l.liveOf("web", "www1").Failed(); n != tc.failed {
 				t.Errorf("%q: %d failures of the first node, want %d", tc.answer, n, tc.failed)
@@ -361,7 +364,7 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 				if h := l.handler[name].site.Load().origin("web"); h != nil {
 					var s node.Service
 					if h.Meter.Read(&s, l.nodes[0].Heard); s.Errors != 0 {
-						t.Errorf("%s announces %v errors a second", name, s.Errors)
+						t.Errorf("%s announces %v errors per second, want 0", name, s.Errors)
 					}
 				}
 			}
@@ -374,7 +377,7 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 			}
 			behindAgents(t, l)
 			if o := l.outcome(); o.Unproved != 0 {
-				t.Errorf("with keys, %d answers are not proved", o.Unproved)
+				t.Errorf("with keys: got %d unauthenticated responses, want 0", o.Unproved)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// An exchange is used again for another client's request, which must not see anything of the one before.
+// A reused exchange must not leak any state of the previous request.
 func TestExchangeReset(t *testing.T) {
 	h := &Handler{}
 	x := new(exchange)
@@ -43,15 +43,15 @@ func TestExchangeReset(t *testing.T) {
 	x.at.member, x.at.origin, x.at.respondedAt, x.at.cookie = &node.Member{}, &Origin{}, time.Unix(1, 0), someCookie()
 	x.reset()
 	if x.at.attemptState != (attemptState{}) {
-		t.Errorf("it still knows the attempt %+v", &x.at.attemptState)
+		t.Errorf("attempt state survived the reset: %+v", &x.at.attemptState)
 	}
 	if !reflect.ValueOf(&x.requestState).Elem().IsZero() || !reflect.ValueOf(&x.timeouts).Elem().IsZero() {
-		t.Errorf("it still knows %+v", &x.requestState)
+		t.Errorf("request state survived the reset: %+v", &x.requestState)
 	}
 	fields := x.req.Fields
 	x.req.Fields = nil
 	if len(fields) > 0 || !reflect.DeepEqual(x.req, h1.Request{}) {
-		t.Errorf("it still knows the head %+v with %d fields", &x.req, len(fields))
+		t.Errorf("the request survived the reset: %+v with %d headers", &x.req, len(fields))
 	}
 }
 
@@ -60,9 +60,9 @@ func someCookie() candidacy.MemberCookie {
 	return set.For(nil, nil)
 }
 
-// What members, clients and mistakes of our own must not bring about.
+// Robustness against misbehaving members and clients, and against panics.
 
-// The part of a head that a member sent before it broke off is not taken for the beginning of another member's.
+// Partial headers from a failed member are not prepended to the next member's response.
 func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "half", "http://127.0.0.1:8080")
@@ -76,16 +76,16 @@ func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Filler: "+strings.Repeat("x", 60)+"\r\n\r\nhi")
 		})
 		l.agent("front", frontAddr, l.toWeb("order half whole"))
-		for range 20 { // which buffer is given out again is chance
+		for range 20 { // buffers are reused in random order
 			got := l.get("/")
 			if got.StatusCode != 200 || got.body != "hi" || got.Header.Get("Set-Cookie") != "" || got.Header.Get("X-Filler") == "" {
-				t.Fatalf("%s, fields %v, body %q", got.Status, got.Header, got.body)
+				t.Fatalf("%s, headers %v, body %q", got.Status, got.Header, got.body)
 			}
 		}
 	})
 }
 
-// A member that switches protocols unasked, while the request's body is still on its way, ends that.
+// An unrequested 101 during an upload stops the forwarding of the request body.
 func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -98,19 +98,19 @@ func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\nhello")
 		if got := l.read(c, "POST"); got.StatusCode != 502 {
-			t.Errorf("answered %s", got.Status)
+			t.Errorf("got %s, want 502", got.Status)
 		}
 		synctest.Wait()
 		if n := h.InFlight(); n != 0 {
-			t.Errorf("%d requests are under way", n)
+			t.Errorf("got %d requests in flight, want 0", n)
 		}
-		go func() { _, _ = io.WriteString(c, strings.Repeat("x", 1000)) }() // is read by one goroutine only
+		go func() { _, _ = io.WriteString(c, strings.Repeat("x", 1000)) }() // only one goroutine may read this
 		synctest.Wait()
 		_ = c.Close()
 	})
 }
 
-// A mistake of ours in the middle of a request leaves nothing counted as under way, and no connection open.
+// A panic during a request leaves no request counted as in flight and no connection open.
 func TestPanicReleasesCounters(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -163,7 +163,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 			synctest.Wait()
 			live := l.liveOf("web", "p")
 			if h.InFlight() != 0 || h.retriesInFlight.Load() != 0 || live.Outstanding() != 0 {
-				t.Errorf("after a mistake in %s: %d under way, %d again, %d outstanding", at, h.InFlight(), h.retriesInFlight.Load(), live.Outstanding())
+				t.Errorf("after a panic in %s: got %d in flight, %d retries, %d outstanding; want none", at, h.InFlight(), h.retriesInFlight.Load(), live.Outstanding())
 			}
 		}
 		h.pools.CloseIdle()
@@ -175,7 +175,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 	})
 }
 
-// loopbackFront is a front before these physicals, over real sockets.
+// loopbackFront starts a front for these static servers, over real sockets.
 func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Addr) (*Handler, string) {
 	t.Helper()
 	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})
@@ -202,7 +202,7 @@ func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Ad
 	return h, ln.Addr().String()
 }
 
-// A response that ends with its connection, and is broken off, does not look complete over TLS either.
+// An aborted close-delimited response must not look complete over TLS.
 func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 	server, client := keyPair(t)
 	member := listenLoopback(t, func(c net.Conn) {
@@ -217,11 +217,10 @@ func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 	defer c.Close()
 	_, _ = io.WriteString(c, "GET / HTTP/1.0\r\nHost: x\r\n\r\n")
 	if b, err := io.ReadAll(c); err == nil {
-		t.Errorf("read %q, and that is all", b)
+		t.Errorf("got %q and a clean EOF, want an error", b)
 	}
 }
 
-// The time that one request has as a whole is not counted for the next one on the connection.
 func TestTotalTimeoutDoesNotAffectNextRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -235,16 +234,16 @@ func TestTotalTimeoutDoesNotAffectNextRequest(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		_, _ = io.WriteString(c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 		if got := l.read(c, "POST"); got.StatusCode != 100 {
-			t.Fatalf("answered %s", got.Status)
+			t.Fatalf("got %s, want 100", got.Status)
 		}
 		_, _ = io.WriteString(c, "hi")
 		if got := l.read(c, "POST"); got.body != "p" {
-			t.Errorf("answered %s", got.Status)
+			t.Errorf("got %s, want the member's response", got.Status)
 		}
 	})
 }
 
-// A client of HTTP/2 that goes away is to blame for that itself, however far the response has come.
+// An HTTP/2 client's disconnect is not a member failure, at any stage of the response.
 func TestHTTP2DisconnectIsAClientFault(t *testing.T) {
 	for _, way := range []string{"103", "body"} {
 		t.Run(way, func(t *testing.T) {
@@ -285,7 +284,7 @@ func TestHTTP2DisconnectIsAClientFault(t *testing.T) {
 	}
 }
 
-// What a request waits for a connection is not taken from the time that the member has to answer.
+// Time spent waiting for a connection does not count against the response timeout.
 func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -298,7 +297,7 @@ func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 		for range 2 {
 			wg.Go(func() {
 				if got := l.get("/"); got.StatusCode != 200 {
-					t.Errorf("answered %s", got.Status)
+					t.Errorf("got %s, want 200", got.Status)
 				}
 			})
 		}
@@ -306,7 +305,7 @@ func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 	})
 }
 
-// slowDeadline is a connection on which setting a deadline takes until release is closed.
+// slowDeadline is a connection on which setting a deadline blocks until release is closed.
 type slowDeadline struct {
 	net.Conn
 	begun, release chan struct{}
@@ -320,8 +319,8 @@ func (c *slowDeadline) SetReadDeadline(time.Time) error {
 	return nil
 }
 
-// Shutdown interrupts who waits for a request, but not somebody whose request has come at that very moment: its body
-// would be taken for one that came too slowly.
+// Shutdown interrupts idle connections, but not one whose request arrives at that moment: its body
+// would appear to have timed out.
 func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 	c := &slowDeadline{begun: make(chan struct{}), release: make(chan struct{})}
 	conn := &trackedConn{socket: c}
@@ -337,5 +336,5 @@ func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 	if conn.markBusy(); !c.set.Load() {
 		t.Error("a request began while Shutdown was about to interrupt the connection")
 	}
-	conn.closeIfIdle() // begun would be closed again
+	conn.closeIfIdle() // must not set a deadline, which would close begun twice
 }

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// way writes a trace as a line.
+// way formats a trace as one line.
 func way(t Trace) string {
 	s := fmt.Sprintf("%s %d/%d", t.Member.Name, t.Start, t.Of)
 	if t.Member.Note != "" {
@@ -66,13 +66,13 @@ func TestTraceOfAMember(t *testing.T) {
 				got = append(got, way(tr))
 			}
 			if d := cmp.Diff(want, got); d != "" {
-				t.Errorf("the way of %q (-want +got):\n%s", name, d)
+				t.Errorf("trace of %q (-want +got):\n%s", name, d)
 			}
 		}
 	})
 }
 
-// Who poses under another's name is told of beside it; what the name does to a terminal is left away.
+// Members that share a name are all traced, and terminal control characters in names are replaced.
 func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -81,17 +81,17 @@ func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 		h := l.agent("front", frontAddr, l.toWeb("order www1"))
 		e := h.Explain(Question{Target: "/", Node: "www1"})
 		if len(e.Traces) != 2 || e.Traces[0].Member.Address != "10.0.0.2:80" || e.Traces[1].Member.Address != "127.0.0.1:8081" {
-			t.Errorf("the ways are %+v", e.Traces)
+			t.Errorf("unexpected traces %+v", e.Traces)
 		}
 		e = h.Explain(Question{Target: "/", Node: "www1\ufffd"})
 		if len(e.Traces) != 1 || e.Traces[0].Member.Name != "www1\ufffd" || e.Traces[0].Steps[0].Place != 0 {
-			t.Errorf("the way of the other is %+v", e.Traces)
+			t.Errorf("unexpected trace of the other member: %+v", e.Traces)
 		}
 	})
 }
 
-// A question and its answer are plain values, so that they can be kept and asked again. The answer tells of every member, also
-// where the chain has dropped some ahead of the requests.
+// A Question and its Explanation are plain values that can be stored and replayed. The explanation
+// covers every member, including those that the chain filtered out in advance.
 func TestExplanationIsPlainData(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 100 {
@@ -112,10 +112,10 @@ func TestExplanationIsPlainData(t *testing.T) {
 		}
 		e := h.Explain(q)
 		if d := cmp.Diff(e, h.Explain(again)); d != "" {
-			t.Errorf("asked again, it says (-first +second):\n%s", d)
+			t.Errorf("second explanation differs (-first +second):\n%s", d)
 		}
 		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || way(e.Traces[0]) != `p3 4/100, byExpr 0/99 (condition is false: name "p3")` {
-			t.Errorf("it starts with %d candidates, goes on with %d, and says of p3 %s", len(e.Candidates), len(e.Steps[0].Kept), way(e.Traces[0]))
+			t.Errorf("got %d candidates, %d after the first step, and this trace of p3: %s", len(e.Candidates), len(e.Steps[0].Kept), way(e.Traces[0]))
 		}
 	})
 }

@@ -14,7 +14,8 @@ import (
 	"backhand/proxy"
 )
 
-// Many calls end at their deadline, which the member knows, too: whoever is first, the client reads that it was the deadline.
+// When the member also enforces the deadline, the client gets DeadlineExceeded whichever side
+// notices it first.
 func TestGRPCDeadlines(t *testing.T) {
 	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {
@@ -44,14 +45,14 @@ func TestGRPCDeadlines(t *testing.T) {
 	}
 }
 
-// answerAndWait has a message answered, and waits for more, which does not come.
+// answerAndWait exchanges one message and then waits for another that never comes.
 func answerAndWait(ctx context.Context, t *testing.T, c *grpc.ClientConn) error {
 	st, err := c.NewStream(ctx, &grpcService.Streams[0], "/test.Echo/Stream")
 	if err != nil {
 		return err
 	}
 	b := []byte("a")
-	if err := st.SendMsg(&b); err != nil && err != io.EOF { // io.EOF: RecvMsg says why
+	if err := st.SendMsg(&b); err != nil && err != io.EOF { // after io.EOF, RecvMsg returns the cause
 		return err
 	}
 	for range 3 {
@@ -59,6 +60,6 @@ func answerAndWait(ctx context.Context, t *testing.T, c *grpc.ClientConn) error 
 			return err
 		}
 	}
-	t.Error("more was answered than asked for")
+	t.Error("received an unexpected extra message")
 	return nil
 }

@@ -19,9 +19,9 @@ import (
 	"backhand/proxy"
 )
 
-// Calls of gRPC, with its own library as client and as server, over real sockets.
+// gRPC tests with grpc-go as client and server, over real sockets.
 
-// plainBytes is a codec of gRPC's whose messages are *[]byte, so that no .proto is needed.
+// plainBytes is a gRPC codec for *[]byte messages, so that no .proto file is needed.
 type plainBytes struct{}
 
 func (plainBytes) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
@@ -31,15 +31,16 @@ func (plainBytes) Unmarshal(data []byte, v any) error {
 }
 func (plainBytes) Name() string { return "plain" }
 
-// callEnded is what the server notes of a call.
+// callEnded is what the server records when a call ends.
 type callEnded struct {
-	err      error // of its context
-	deadline bool  // it had one
+	err      error // the context's error
+	deadline bool  // the context had a deadline
 }
 
 type grpcServer struct{ ended chan callEnded }
 
-// unary answers with the message in upper case; "fail" fails, and "wait" waits until the client gives up.
+// unary answers with the message in upper case; "fail" fails, and "wait" waits until the client
+// gives up.
 func (s *grpcServer) unary(ctx context.Context, message string) (string, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	_ = grpc.SetHeader(ctx, metadata.Pairs("x-head", strings.Join(md["x-from-client"], ",")))
@@ -100,7 +101,7 @@ var grpcService = grpc.ServiceDesc{
 	}},
 }
 
-// startGRPC runs a server, and returns where.
+// startGRPC starts a server and returns it with its URL.
 func startGRPC(t *testing.T) (*grpcServer, *url.URL) {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
@@ -150,7 +151,7 @@ func testUnary(t *testing.T, c *grpc.ClientConn) {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x-from-client", "a b")
 		got, err := callUnary(ctx, c, message, grpc.Header(&head), grpc.Trailer(&trailer))
 		if err != nil || got != strings.ToUpper(message) {
-			t.Errorf("of %d bytes %d came back, %v", len(message), len(got), err)
+			t.Errorf("sent %d bytes, got %d back, %v", len(message), len(got), err)
 		}
 		if fmt.Sprint(head["x-head"], trailer["x-trailer"], trailer["x-bin"]) != "[a b] [last] [\x00\xff]" {
 			t.Errorf("metadata: %v, %v", head, trailer)
@@ -166,7 +167,7 @@ func testGRPCError(t *testing.T, c *grpc.ClientConn) {
 	}
 	in := []byte("x")
 	if err := c.Invoke(t.Context(), "/test.Echo/Nothing", &in, &in); status.Code(err) != codes.Unimplemented { // has no body
-		t.Errorf("a method that there is not: %v", err)
+		t.Errorf("unknown method: got %v, want Unimplemented", err)
 	}
 }
 
@@ -179,7 +180,7 @@ func openStream(ctx context.Context, t *testing.T, c *grpc.ClientConn) grpc.Clie
 	return st
 }
 
-// exchangeMessages sends each message when the answers to the one before are there.
+// exchangeMessages sends each message after receiving the replies to the previous one.
 func exchangeMessages(t *testing.T, st grpc.ClientStream, messages ...string) {
 	t.Helper()
 	for _, m := range messages {
@@ -204,7 +205,7 @@ func testGRPCStream(t *testing.T, c *grpc.ClientConn) {
 	}
 	var b []byte
 	if err := st.RecvMsg(&b); err != io.EOF || len(st.Trailer()["x-trailer"]) != 1 {
-		t.Errorf("it ends with %v, %v", err, st.Trailer())
+		t.Errorf("the stream ended with %v, trailers %v", err, st.Trailer())
 	}
 }
 
@@ -217,16 +218,16 @@ func testGRPCStreamError(t *testing.T, c *grpc.ClientConn) {
 	}
 	err := st.RecvMsg(&b)
 	if s := status.Convert(err); s.Code() != codes.Aborted || s.Message() != "after 2 messages" || len(st.Trailer()["x-trailer"]) != 1 {
-		t.Errorf("it ends with %v, %v", err, st.Trailer())
+		t.Errorf("the stream ended with %v, trailers %v", err, st.Trailer())
 	}
 }
 
-// testGRPCEnds has the client give up: the server learns of it.
+// testGRPCEnds checks that deadlines and cancellations reach the server.
 func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("the deadline: %v", err)
+		t.Errorf("got %v, want DeadlineExceeded", err)
 	}
 	if e := serverHears(t, server); !e.deadline || e.err == nil {
 		t.Errorf("the server saw %+v", e)
@@ -241,7 +242,7 @@ func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 	ctx, cancel = context.WithCancel(t.Context())
 	time.AfterFunc(100*time.Millisecond, cancel)
 	if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.Canceled {
-		t.Errorf("the cancel: %v", err)
+		t.Errorf("got %v, want Canceled", err)
 	}
 	if e := serverHears(t, server); e.deadline || !errors.Is(e.err, context.Canceled) {
 		t.Errorf("the server saw %+v", e)
@@ -254,7 +255,7 @@ func serverHears(t *testing.T, s *grpcServer) callEnded {
 	case e := <-s.ended:
 		return e
 	case <-time.After(10 * time.Second):
-		t.Fatal("the server goes on")
+		t.Fatal("the call did not end on the server")
 		return callEnded{}
 	}
 }

@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// A member that breaks a call off when its time is over has not failed, and the client reads what gRPC has for that. One that
-// does so before has.
+// If a member aborts a call at its deadline, the client gets DEADLINE_EXCEEDED and no failure is
+// counted. An earlier abort is a member failure.
 func TestAbortedGRPCCalls(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
 		after  time.Duration
-		begun  bool // the response has
+		begun  bool // the response has started
 		status int
-		grpc   string // its status
-		failed uint64 // calls that are charged to the member
+		grpc   string // expected grpc-status
+		failed uint64 // expected member failures
 	}{
-		{"at the deadline, without an answer", time.Second, false, 200, "4", 0},
-		{"at the deadline, in the answer", time.Second, true, 200, "4", 0},
-		{"before it, without an answer", time.Second / 2, false, 502, "", 1},
-		{"before it, in the answer", time.Second / 2, true, 200, "", 1},
+		{"at the deadline, before the response", time.Second, false, 200, "4", 0},
+		{"at the deadline, during the response", time.Second, true, 200, "4", 0},
+		{"before the deadline, before the response", time.Second / 2, false, 502, "", 1},
+		{"before the deadline, during the response", time.Second / 2, true, 200, "", 1},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			member := func(w http.ResponseWriter, _ *http.Request) {
@@ -39,11 +39,11 @@ func TestAbortedGRPCCalls(t *testing.T) {
 					t.Errorf("%d, gRPC's status %q, %q", res.StatusCode, status, got)
 				}
 				if ended := got == "" || got == "a"; tc.grpc != "" && !ended {
-					t.Errorf("the answer does not end well: %q", got)
+					t.Errorf("the response did not end cleanly: %q", got)
 				}
 				l.outcome()
 				if m := l.snapshot("front").Farm("web").Members; m[len(m)-1].Live.Failed() != tc.failed {
-					t.Errorf("%d calls are charged to the member", m[len(m)-1].Live.Failed())
+					t.Errorf("unexpected number of member failures: %d", m[len(m)-1].Live.Failed())
 				}
 			})
 		})

@@ -19,9 +19,9 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// What goes wrong with members that speak HTTP/2, and with their clients.
+// Failures of h2c members and their clients.
 
-// A member that cannot be connected to is passed over, whatever the method, and its record says so.
+// An unreachable member is skipped for any method and marked unreachable.
 func TestH2CFailedDial(t *testing.T) {
 	for _, dark := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -50,7 +50,8 @@ func TestH2CFailedDial(t *testing.T) {
 	}
 }
 
-// One that speaks no HTTP/2 gets no request; so another member may, whatever the method.
+// A member without HTTP/2 never receives the request, so any method can be retried on another
+// member.
 func TestH2CMemberWithoutHTTP2(t *testing.T) {
 	for name, member := range map[string]func(c net.Conn, r *bufio.Reader){
 		"HTTP/1.1": func(c net.Conn, r *bufio.Reader) {
@@ -83,7 +84,7 @@ func TestH2CMemberWithoutHTTP2(t *testing.T) {
 				if r.StatusCode != 200 || r.body != "other" || o.Attempts != 2 || time.Since(begun) > DefaultConnect+time.Second {
 					t.Errorf("%d %q after %d attempts and %v", r.StatusCode, r.body, o.Attempts, time.Since(begun))
 				}
-				slow := name == "it says nothing for long" // for which once is no proof
+				slow := name == "it says nothing for long" // a single timeout does not mark it unreachable
 				if l.liveOf("web", "p").Unreachable(time.Now()) == slow {
 					t.Errorf("it counts as reachable: %v", slow)
 				}
@@ -107,10 +108,10 @@ func TestH2CTimeouts(t *testing.T) {
 		reason string
 		took   time.Duration
 	}{
-		{"of the head", stuck, 0, 504, "timeout", 30 * time.Second},
-		{"of the body", half, 0, 200, "broken", 20 * time.Second},
-		{"of all, before the head", stuck, 5 * time.Second, 504, "total", 5 * time.Second},
-		{"of all, in the body", half, 5 * time.Second, 200, "total", 5 * time.Second},
+		{"response headers", stuck, 0, 504, "timeout", 30 * time.Second},
+		{"response body", half, 0, 200, "broken", 20 * time.Second},
+		{"total, before the headers", stuck, 5 * time.Second, 504, "total", 5 * time.Second},
+		{"total, during the body", half, 5 * time.Second, 200, "total", 5 * time.Second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var ended atomic.Int64
@@ -125,14 +126,14 @@ func TestH2CTimeouts(t *testing.T) {
 					t.Errorf("%d, %q, %s after %v; the member's handler ended: %d", r.StatusCode, r.body, o.Reason, o.Took, ended.Load())
 				}
 				if live := l.liveOf("web", "p"); live.Outstanding() != 0 {
-					t.Error("it counts as outstanding")
+					t.Error("the request is still counted as outstanding")
 				}
 			})
 		})
 	}
 }
 
-// A connection on which a response did not come in time is used no more.
+// A connection is not reused after a response timeout.
 func TestH2CDeadConnectionIsRetired(t *testing.T) {
 	var stuck atomic.Bool
 	member := func(w http.ResponseWriter, r *http.Request) {
@@ -157,7 +158,7 @@ func TestH2CClientDisconnect(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		body func(ctx context.Context) io.Reader
-		head bool // of the response is there
+		head bool // the response headers have arrived
 	}{
 		{"while it waits", func(context.Context) io.Reader { return nil }, false},
 		{"in its body", func(ctx context.Context) io.Reader {
@@ -184,7 +185,7 @@ func TestH2CClientDisconnect(t *testing.T) {
 					ctx, cancel := context.WithCancel(t.Context())
 					time.AfterFunc(time.Second, cancel)
 					if _, got := fetch(tr, newRequest(t, "POST", "/", c.body(ctx)).WithContext(ctx)); !strings.Contains(got, "canceled") {
-						t.Errorf("answered %q", got)
+						t.Errorf("got %q, want a cancellation", got)
 					}
 					time.Sleep(2 * time.Second)
 					if o := l.outcome(); o.Reason != "client" || c.head != (o.Status == 200) {
@@ -193,10 +194,10 @@ func TestH2CClientDisconnect(t *testing.T) {
 					select {
 					case <-cut:
 					default:
-						t.Error("the member still works for it")
+						t.Error("the member's handler is still running")
 					}
 					if live := l.liveOf("web", "p"); live.Outstanding() != 0 || live.Unreachable(time.Now()) {
-						t.Error("the member is blamed")
+						t.Error("the member is marked unreachable or has outstanding requests")
 					}
 				}
 			})
@@ -233,7 +234,7 @@ func TestH2CSlowClientDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-// An early response ends the request: the client gets it, and its body is not waited for.
+// The client gets an early response without having to finish its body.
 func TestH2CEarlyResponse(t *testing.T) {
 	member := func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "too much", http.StatusRequestEntityTooLarge)
@@ -249,7 +250,7 @@ func TestH2CEarlyResponse(t *testing.T) {
 		}()
 		res, got := fetch(tr, newRequest(t, "POST", "/", r))
 		if res.StatusCode != 413 || got != "too much\n" {
-			t.Errorf("%d %q", res.StatusCode, got)
+			t.Errorf("got %d %q", res.StatusCode, got)
 		}
 		_ = r.Close()
 		if o := l.outcome(); o.Status != 413 || o.Attempts != 1 {
@@ -258,7 +259,7 @@ func TestH2CEarlyResponse(t *testing.T) {
 	})
 }
 
-// A client whose body is malformed, or breaks off, leaves the member with a reset, never with a body that seems whole.
+// A malformed or truncated request body resets the member's stream, so it never looks complete.
 func TestH2CTruncatedBody(t *testing.T) {
 	for _, body := range []string{"5\r\nhello\r\n", "5\r\nhello\r\nxx\r\n"} {
 		ended := make(chan error, 1)
@@ -283,13 +284,13 @@ func TestH2CTruncatedBody(t *testing.T) {
 				t.Errorf("%q: the member takes the body for complete", body)
 			}
 			if live := l.liveOf("web", "p"); live.Outstanding() != 0 {
-				t.Error("it counts as outstanding")
+				t.Error("the request is still counted as outstanding")
 			}
 		})
 	}
 }
 
-// As nginx does with keepalive_requests 7.
+// The member behaves like nginx with keepalive_requests 7.
 func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const seventh = 13
@@ -298,7 +299,7 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 				return
 			}
 			m.fine(stream)
-			if stream == seventh { // when the crowd has got in
+			if stream == seventh { // after the concurrent requests have arrived
 				time.AfterFunc(time.Millisecond, func() { _ = http2.NewFramer(m.c, nil).WriteGoAway(seventh, http2.ErrCodeNo, nil) })
 			}
 		})
@@ -308,13 +309,13 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 		for range 40 {
 			wg.Go(func() {
 				if r := l.send(postHi); r.body != "fine" {
-					t.Errorf("%d %q", r.StatusCode, r.body)
+					t.Errorf("got %d %q", r.StatusCode, r.body)
 				}
 			})
 		}
 		wg.Wait()
 
-		l.get("/") // so that there is a connection with room
+		l.get("/") // opens a connection with free streams
 		before := l.net.dialled(h2cAddr)
 		for range 3 {
 			c := l.conn(clientAddr, frontAddr)
@@ -323,7 +324,7 @@ func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 			_ = c.Close()
 		}
 		if n := l.net.dialled(h2cAddr) - before; n != 3 {
-			t.Errorf("3 uploads, which cannot be sent again, get %d connections of their own", n)
+			t.Errorf("3 uploads that cannot be retried got %d dedicated connections, want 3", n)
 		}
 	})
 }
@@ -340,7 +341,7 @@ func TestClosedH2CConnectionIsFreed(t *testing.T) {
 			return c, err
 		}
 		if got := l.get("/", "Authorization: NTLM abcd"); got.body != "ok" { // gets its own connection
-			t.Fatalf("%d %q", got.StatusCode, got.body)
+			t.Fatalf("got %d %q", got.StatusCode, got.body)
 		}
 		time.Sleep(time.Second)
 		for range 3 {

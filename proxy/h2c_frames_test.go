@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// frameMember is a connection to a member that is made of frames.
+// frameMember is a member's HTTP/2 connection, scripted frame by frame.
 type frameMember struct {
 	*http2.Framer
 	c   laterWriter
@@ -24,7 +24,7 @@ type frameMember struct {
 	enc *hpack.Encoder
 }
 
-// laterWriter writes in a goroutine of its own: on a net.Pipe, two who write and do not read would wait for ever.
+// laterWriter writes from its own goroutine, because a net.Pipe deadlocks if both ends write.
 type laterWriter chan []byte
 
 func newLaterWriter(c net.Conn) laterWriter {
@@ -45,11 +45,11 @@ func (w laterWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Close closes the connection when all was written.
+// Close closes the connection after all pending writes.
 func (w laterWriter) Close() error { w <- nil; return nil }
 
-// serveFrames runs a member that hands each request to answer, with the number of its connection and of its stream, when
-// all of the request is there.
+// serveFrames runs a member that calls answer for each complete request, with its connection number
+// and stream ID.
 func (l *lab) serveFrames(addr string, answer func(m *frameMember, conn int, stream uint32)) {
 	l.rawMember(addr, func(n int, c net.Conn, r *bufio.Reader) {
 		if _, err := io.CopyN(io.Discard, r, int64(len(http2.ClientPreface))); err != nil {
@@ -75,7 +75,7 @@ func (l *lab) serveFrames(addr string, answer func(m *frameMember, conn int, str
 	})
 }
 
-// head sends the head of a response: names and values by turns.
+// head sends response headers, given as alternating names and values.
 func (m *frameMember) head(stream uint32, end bool, fields ...string) {
 	m.buf.Reset()
 	for i := 0; i < len(fields); i += 2 {
@@ -91,8 +91,7 @@ func (m *frameMember) fine(stream uint32) {
 
 const postHi = "POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"
 
-// What of HTTP/2 a response must not be (RFC 9113, section 8), and what ends a request, is neither passed on nor taken for
-// a whole response.
+// Malformed (RFC 9113, section 8) or aborted responses are never forwarded as complete responses.
 func TestH2CInvalidResponses(t *testing.T) {
 	reply := func(fields ...string) func(m *frameMember, _ int, stream uint32) {
 		return func(m *frameMember, _ int, stream uint32) {
@@ -119,7 +118,7 @@ func TestH2CInvalidResponses(t *testing.T) {
 		{"no body at all", func(m *frameMember, _ int, stream uint32) {
 			m.head(stream, true, ":status", "200", "content-length", "4")
 		}, 200, "broken"},
-		{"no end of interim responses", func(m *frameMember, _ int, stream uint32) {
+		{"endless interim responses", func(m *frameMember, _ int, stream uint32) {
 			for range interimMost + 1 {
 				m.head(stream, false, ":status", "103")
 			}
@@ -136,11 +135,11 @@ func TestH2CInvalidResponses(t *testing.T) {
 			_ = m.WriteData(stream, false, []byte("hello"))
 			_ = m.c.Close()
 		}, 200, "broken"},
-		{"a GOAWAY that counts the request among those that were taken", func(m *frameMember, _ int, stream uint32) {
+		{"a GOAWAY that counts the request as processed", func(m *frameMember, _ int, stream uint32) {
 			_ = m.WriteGoAway(stream, http2.ErrCodeNo, nil)
 			_ = m.c.Close()
 		}, 502, "closed"},
-		{"a frame that is none", func(m *frameMember, _ int, _ uint32) { _ = m.WriteRawFrame(http2.FrameData, 0, 0, []byte("x")) }, 502, "malformed"},
+		{"an invalid frame", func(m *frameMember, _ int, _ uint32) { _ = m.WriteRawFrame(http2.FrameData, 0, 0, []byte("x")) }, 502, "malformed"},
 		{"HTTP/1.1", func(m *frameMember, _ int, _ uint32) {
 			_, _ = io.WriteString(m.c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
 		}, 502, "malformed"},
@@ -161,12 +160,12 @@ func TestH2CInvalidResponses(t *testing.T) {
 				if r.StatusCode != tc.status || o.Reason != tc.reason || asked != 1 {
 					t.Errorf("%d, %s, asked %d times: %q; %v", r.StatusCode, o.Reason, asked, r.body, o.Err)
 				}
-				// One that is too long is cut off where it was announced to end.
+				// An overlong body is truncated at its Content-Length.
 				if whole := r.ContentLength == int64(len(r.body)) && r.ContentLength != 4; tc.status == 200 && (whole || r.err == nil && r.ContentLength != 4) {
-					t.Errorf("it is taken for complete: %d of %d bytes", len(r.body), r.ContentLength)
+					t.Errorf("the response looks complete: %d of %d bytes", len(r.body), r.ContentLength)
 				}
 				if live := l.liveOf("web", "p"); live.Outstanding() != 0 {
-					t.Error("it counts as outstanding")
+					t.Error("the request is still counted as outstanding")
 				}
 			})
 		})
@@ -194,7 +193,8 @@ func readFinal(t *testing.T, c net.Conn) finalReply {
 	}
 }
 
-// What a member says that it has not touched runs again, whatever the method: there first, and then elsewhere.
+// A request that the member reports as unprocessed is retried for any method, first on the same
+// member and then on another.
 func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 	refuse := func(m *frameMember, stream uint32) { _ = m.WriteRSTStream(stream, http2.ErrCodeRefusedStream) }
 	leave := func(m *frameMember, stream uint32) { _ = m.WriteGoAway(max(stream, 2)-2, http2.ErrCodeNo, nil) }
@@ -207,13 +207,13 @@ func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 		{"refused once", 1, refuse, 0},
 		{"refused twice", 2, refuse, 0},
 		{"refused always", 100, refuse, 1},
-		{"it leaves", 1, leave, 0},
-		{"it leaves twice", 2, leave, 0},
-		{"it always leaves", 100, leave, 1},
+		{"GOAWAY once", 1, leave, 0},
+		{"GOAWAY twice", 2, leave, 0},
+		{"GOAWAY always", 100, leave, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				left := 0 // how often it is still to refuse
+				left := 0 // remaining refusals
 				l.serveFrames(h2cAddr, func(m *frameMember, _ int, stream uint32) {
 					if left > 0 {
 						left--
@@ -241,7 +241,7 @@ func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 						t.Errorf("%q: %d %q; %d attempts, %d refusals", body, r.StatusCode, r.body, o.Attempts, o.Refusals)
 					}
 					if live := l.liveOf("web", "p"); live.Outstanding() != 0 || live.Unreachable(time.Now()) {
-						t.Error("it counts as outstanding, or unreachable")
+						t.Error("the member has outstanding requests or is marked unreachable")
 					}
 				}
 			})
@@ -249,8 +249,7 @@ func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 	}
 }
 
-// A connection that turns out to be closed when it is used again costs nothing that may run twice, and runs nothing twice
-// that must not.
+// If a reused connection turns out to be closed, only idempotent requests are sent again.
 func TestH2CConnectionLostOnReuse(t *testing.T) {
 	for _, tc := range []struct {
 		method string
@@ -277,7 +276,7 @@ func TestH2CConnectionLostOnReuse(t *testing.T) {
 	}
 }
 
-// A body of which a part was passed on that is too long to be kept is not sent again.
+// A request is not retried once more of its body was sent than the replay buffer holds.
 func TestH2CRefusedTooLate(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.rawMember(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {
@@ -311,7 +310,7 @@ func TestH2CRefusedTooLate(t *testing.T) {
 	})
 }
 
-// Frames that the member sends after its response was given up do no harm to the others on the connection.
+// Frames for a cancelled stream do not affect the connection's other streams.
 func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveFrames(h2cAddr, func(m *frameMember, _ int, stream uint32) {
@@ -334,17 +333,18 @@ func TestH2CCancelledStreamsDoNotAffectOthers(t *testing.T) {
 		synctest.Wait()
 		for range 4 {
 			if r := l.get("/"); r.body != "fine" {
-				t.Errorf("%d %q", r.StatusCode, r.body)
+				t.Errorf("got %d %q", r.StatusCode, r.body)
 			}
 			time.Sleep(2 * time.Second)
 		}
 		if n := l.net.dialled(h2cAddr); n != 1 {
-			t.Errorf("%d connections", n)
+			t.Errorf("got %d connections", n)
 		}
 	})
 }
 
-// What a response in HTTP/2 says of connections, and lengths that are none, decide nothing there: the frames do.
+// Connection headers and invalid lengths in an HTTP/2 response are ignored, since frames delimit
+// the body.
 func TestH2CNormalizedResponses(t *testing.T) {
 	for _, tc := range []struct {
 		fields []string

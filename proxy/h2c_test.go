@@ -21,8 +21,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// Members that speak HTTP/2 in plain text: what net/http's server gets and gives. Frames as they should not be are in
-// h2c_frames_test.go.
+// Tests of h2c members against net/http's server. See h2c_frames_test.go for invalid frames.
 
 const h2cAddr = "10.0.0.20:8080"
 
@@ -36,8 +35,8 @@ func (l *lab) serveH2C(addr string, h http.Handler) *http.Server {
 	return srv
 }
 
-// inH2C runs a test with a front whose only member is a server that speaks HTTP/2. Clients speak HTTP/1.1 to it, or
-// HTTP/2 by tr.
+// inH2C runs a test with a front whose only member speaks HTTP/2. Clients use HTTP/1.1, or HTTP/2
+// through tr.
 func inH2C(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, tr *http.Transport)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
@@ -81,7 +80,7 @@ func TestH2CRequestAndResponse(t *testing.T) {
 		_, _ = io.Copy(&b, c)
 		hints, rest, _ := strings.Cut(b.String(), "\r\n\r\n")
 		if hints != "HTTP/1.1 103 Early Hints\r\nLink: </x>" && !strings.HasPrefix(hints, "HTTP/1.1 103 Early Hints\r\n") {
-			t.Errorf("first there came %q", hints)
+			t.Errorf("got %q first, want 103 Early Hints", hints)
 		}
 		for _, want := range []string{
 			"HTTP/1.1 200 OK\r\n", "X-Proto: HTTP/2.0\r\n", "X-Two: a\r\nX-Two: b\r\n", "\r\nVia: 2.0 backhand-", "Date: ",
@@ -128,7 +127,8 @@ func TestH2CBodiesPassUnchanged(t *testing.T) {
 							t.Errorf("%s, %d bytes, length known %v, to %s: %d came back, %d announced, status %d: %.200s",
 								name, size, known, path, len(got), res.ContentLength, res.StatusCode, got)
 						}
-						// One that is all here when the head goes out has a length in any case.
+						// A body that is fully buffered before the headers are sent always gets a
+						// length.
 						if got := res.Header.Get("X-Length"); got != fmt.Sprint(size) && (known || got != "-1") {
 							t.Errorf("%s: of %d bytes, length known %v, the member saw %s announced", name, size, known, got)
 						}
@@ -206,7 +206,7 @@ func TestH2CStreamsBothWays(t *testing.T) {
 				if _, err := io.ReadFull(res.Body, b); err != nil || string(b) != "<ping>" {
 					t.Fatalf("%q, %v", b, err)
 				}
-				time.Sleep(9 * time.Second) // all may be silent for a while
+				time.Sleep(9 * time.Second) // an idle stream is allowed
 			}
 			req.Trailer.Set("X-Sum", "12")
 			_ = w.Close()
@@ -237,7 +237,7 @@ func TestH2CExpectContinue(t *testing.T) {
 			req.Header.Set("Expect", "100-continue")
 			req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{Got100Continue: func() { went = true }}))
 			if res, got := fetch(tr, req); res.StatusCode != want || went != (want == 200) || went && !strings.Contains(got, "\nhello\n") {
-				t.Errorf("%s: %d, %q; told to go on: %v", path, res.StatusCode, got, went)
+				t.Errorf("%s: got %d, %q; 100 Continue received: %v", path, res.StatusCode, got, went)
 			}
 			tr.CloseIdleConnections()
 		}
@@ -253,8 +253,8 @@ func TestH2CIsNotUpgraded(t *testing.T) {
 	})
 }
 
-// Many requests share a connection, which ends when it was idle; what the member allows at once is kept to, on as many
-// connections as that takes.
+// Requests share a connection until it idles out. More connections are opened to respect the
+// member's stream limit.
 func TestH2CConnections(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var now, most atomic.Int64
@@ -281,7 +281,7 @@ func TestH2CConnections(t *testing.T) {
 				})
 			}
 			all.Wait()
-			synctest.Wait() // until their places are free again
+			synctest.Wait() // until their streams are released
 			return bad.Load()
 		}
 		if bad := many(1); bad > 0 || l.net.dialled(h2cAddr) != 1 {
@@ -295,7 +295,7 @@ func TestH2CConnections(t *testing.T) {
 			t.Errorf("%d of 100 requests failed, on %d connections; %d ran at once", bad, l.net.dialled(h2cAddr), most.Load())
 		}
 		if n := len(front.pools.Stats()); n != 1 {
-			t.Errorf("%d pools", n)
+			t.Errorf("got %d pools", n)
 		}
 		dialled := l.net.dialled(h2cAddr)
 		time.Sleep(DefaultIdle + time.Second)
@@ -329,7 +329,7 @@ func TestH2CQueueFull(t *testing.T) {
 	})
 }
 
-// An agent behind a hop hands on to an origin that speaks HTTP/2. The meter counts.
+// A member agent forwards a hop to an h2c origin and meters it.
 func TestH2COriginBehindAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveH2C("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -350,7 +350,7 @@ func TestH2COriginBehindAHop(t *testing.T) {
 		time.Sleep(time.Second)
 		var m node.Service
 		if own.Meter.Read(&m, time.Now()); m.InFlight != 0 || m.Completions != 1 {
-			t.Errorf("the member's meter says %+v", m)
+			t.Errorf("unexpected meter reading at the member: %+v", m)
 		}
 	})
 }
@@ -370,7 +370,7 @@ func TestH2CWithProxyHeader(t *testing.T) {
 		l.agent("front", frontAddr, s)
 		for range 2 {
 			if r := l.get("/"); r.body != "fine" {
-				t.Errorf("%d %q", r.StatusCode, r.body)
+				t.Errorf("got %d %q", r.StatusCode, r.body)
 			}
 			if h := <-headers; !strings.HasPrefix(h, "PROXY TCP4 "+clientAddr+" ") {
 				t.Errorf("the connection began with %q", h)

@@ -21,7 +21,7 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// twoAgents is a front and one member with an origin behind it, that echoes.
+// twoAgents starts a front and one member agent whose origin echoes requests.
 func twoAgents(l *lab) (front, member *Handler) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
@@ -52,25 +52,25 @@ func TestTwoAgents(t *testing.T) {
 			{"X-More", "43"},
 		} {
 			if d := cmp.Diff([]string{tc.want}, field(got.body, tc.field)); d != "" {
-				t.Errorf("the origin sees %s (-want +got):\n%s", tc.field, d)
+				t.Errorf("the origin received %s (-want +got):\n%s", tc.field, d)
 			}
 		}
 		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
 		if d := cmp.Diff([]string{loopEntry("front") + ", " + loopEntry("www1")}, field(got.body, "Cdn-Loop")); d != "" {
-			t.Errorf("the origin sees CDN-Loop (-want +got):\n%s", d)
+			t.Errorf("the origin received CDN-Loop (-want +got):\n%s", d)
 		}
 		if via := field(got.body, "Via"); via != nil {
-			t.Errorf("the origin sees Via %q", via)
+			t.Errorf("the origin received Via %q", via)
 		}
 		if d := cmp.Diff([]string{"1.1 " + www1, "1.1 " + front}, got.Header["Via"]); d != "" {
-			t.Errorf("the client sees Via (-want +got):\n%s", d)
+			t.Errorf("the client received Via (-want +got):\n%s", d)
 		}
 		if !strings.HasPrefix(got.body, "POST /a%7eb?x=1;y=2\n") || !strings.Contains(got.body, "\n\nhello\n") {
-			t.Errorf("the origin sees another request line or body:\n%s", got.body)
+			t.Errorf("the origin received another request line or body:\n%s", got.body)
 		}
 		if strings.Contains(strings.ToLower(got.body), "backhand-load") || strings.Contains(strings.ToLower(got.body), "backhand_hop") ||
 			strings.Contains(got.body, "Backhand-Hop") || strings.Contains(got.body, "Backhand-Proof") || strings.Contains(got.body, "Backhand-Sum") {
-			t.Errorf("the origin sees fields of agents:\n%s", got.body)
+			t.Errorf("the origin received headers of agents:\n%s", got.body)
 		}
 		want := &Outcome{
 			Client: netip.MustParseAddr(clientAddr), Method: "POST", Target: "/a%7eb?x=1;y=2", Proto: "HTTP/1.1",
@@ -89,18 +89,18 @@ func TestTwoAgents(t *testing.T) {
 			t.Errorf("the front counts %d outstanding, %d chosen, %d failed; want 0, 1, 0", live.Outstanding(), live.Chosen(), live.Failed())
 		}
 		if self := member.cfg.Snapshot().Farm("web").Self; self.Live.Chosen() != 0 {
-			t.Error("the member counts as chosen by itself what the front chose")
+			t.Error("the member counted the front's choice as its own")
 		}
-		time.Sleep(time.Second) // of the bubble
+		time.Sleep(time.Second) // fake time
 		var s node.Service
 		member.site.Load().Origins[0].Meter.Read(&s, time.Now())
 		if s.Served != 1 || s.InFlight != 0 || s.Completions != 1 || s.Arrivals != 1 {
-			t.Errorf("the member's meter says %+v", s)
+			t.Errorf("unexpected meter reading at the member: %+v", s)
 		}
 	})
 }
 
-// Every case goes over the real ReverseProxy to an own origin that echoes.
+// Each case is proxied to a local origin that echoes the request.
 func TestForwardedRequestHeaders(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -112,10 +112,10 @@ func TestForwardedRequestHeaders(t *testing.T) {
 		for _, tc := range []struct {
 			what, from string
 			head       []string
-			want       map[string][]string // what the origin sees; nil: nothing
+			want       map[string][]string // headers at the origin; nil means absent
 		}{
 			{
-				"fields named in Connection go first", clientAddr,
+				"headers named in Connection are removed first", clientAddr,
 				[]string{"Connection: X-Forwarded-For, Backhand-Hop, X-Own", "X-Own: 1", "X-Other: 2"},
 				map[string][]string{"X-Forwarded-For": {"192.0.2.7"}, "Backhand-Hop": nil, "X-Own": nil, "X-Other": {"2"}, "Connection": nil},
 			},
@@ -127,7 +127,7 @@ func TestForwardedRequestHeaders(t *testing.T) {
 				},
 			},
 			{
-				"what a client says of its past", clientAddr,
+				"forwarding headers from a client", clientAddr,
 				[]string{"X-Forwarded-For: 1.2.3.4", "X-Forwarded-Port: 1", "X_Forwarded_For: 1.2.3.4", "Forwarded: for=1.2.3.4", "X-Forwarded-Server: x"},
 				map[string][]string{
 					"X-Forwarded-For": {"192.0.2.7"}, "X-Forwarded-Port": {"80"}, "X_forwarded_for": nil, "X-Forwarded-Server": nil,
@@ -135,43 +135,43 @@ func TestForwardedRequestHeaders(t *testing.T) {
 				},
 			},
 			{
-				"other fields that say who the client is", clientAddr,
+				"other client identity headers", clientAddr,
 				[]string{"X-Real-IP: 1.2.3.4", "Client-IP: 1.2.3.4", "True-Client-IP: 1.2.3.4", "X_Real_IP: 1.2.3.4", "X-Real-IPs: 5"},
 				map[string][]string{
 					"X-Real-Ip": nil, "Client-Ip": nil, "True-Client-Ip": nil, "X_real_ip": nil, "X-Real-Ips": {"5"},
 				},
 			},
 			{
-				"which a trusted proxy may send", "192.0.2.9",
+				"client identity headers from a trusted proxy", "192.0.2.9",
 				[]string{"X-Real-IP: 1.2.3.4", "Client-IP: 1.2.3.4", "True-Client-IP: 1.2.3.4", "X_Real_IP: 5.6.7.8"},
 				map[string][]string{
 					"X-Real-Ip": {"1.2.3.4"}, "Client-Ip": {"1.2.3.4"}, "True-Client-Ip": {"1.2.3.4"}, "X_real_ip": nil,
 				},
 			},
 			{
-				"what a trusted proxy says of it", "192.0.2.9",
+				"forwarding headers from a trusted proxy", "192.0.2.9",
 				[]string{"X-Forwarded-For: 1.2.3.4", "X-Forwarded-Port: 1", "X_Forwarded_For: 5.6.7.8"},
 				map[string][]string{"X-Forwarded-For": {"1.2.3.4, 192.0.2.9"}, "X-Forwarded-Port": {"1"}, "X_forwarded_for": nil},
 			},
 			{
-				"our own fields", clientAddr,
+				"internal headers", clientAddr,
 				[]string{"Backhand-Load: 1", "Backhand-Limit: 2", "Backhand-Proof: 4", "BACKHAND_Refused: x", "Backhanded: 3"},
 				map[string][]string{
 					"Backhand-Load": nil, "Backhand-Limit": nil, "Backhand-Proof": nil, "Backhand_refused": nil, "Backhanded": {"3"},
 				},
 			},
 			{
-				"what other proxies say of themselves", clientAddr,
+				"Via and CDN-Loop of other proxies", clientAddr,
 				[]string{"Via: 1.0 other (a, b)", "CDN-Loop: cdn; loops=1", "Connection: CDN-Loop"},
 				map[string][]string{"Via": {"1.0 other (a, b)"}, "Cdn-Loop": {"cdn; loops=1, " + loopEntry("front")}},
 			},
 			{
-				"what CGI would take for the proxy that programs are to use", "192.0.2.9",
+				"the Proxy header, which CGI turns into HTTP_PROXY", "192.0.2.9",
 				[]string{"Proxy: http://192.0.2.66", "PROXY: http://192.0.2.66"},
 				map[string][]string{"Proxy": nil},
 			},
 			{
-				"no field of ours that the client did not send", clientAddr, nil,
+				"no extra headers are added", clientAddr, nil,
 				map[string][]string{"User-Agent": nil, "Accept-Encoding": nil, "Accept": nil},
 			},
 			{
@@ -183,7 +183,7 @@ func TestForwardedRequestHeaders(t *testing.T) {
 			got := l.sendTo(frontAddr, tc.from, request("GET", "/", tc.head...))
 			for name, want := range tc.want {
 				if d := cmp.Diff(want, field(got.body, name)); d != "" {
-					t.Errorf("%s: the origin sees %s (-want +got):\n%s", tc.what, name, d)
+					t.Errorf("%s: the origin received %s (-want +got):\n%s", tc.what, name, d)
 				}
 			}
 		}
@@ -205,7 +205,7 @@ func TestLocalResponses(t *testing.T) {
 		for _, tc := range []struct {
 			what, request string
 			status        int
-			body          string // a part of it
+			body          string // expected substring
 			reason        string
 		}{
 			{"a route", request("GET", "/app/x"), 200, "physical", ""},
@@ -213,35 +213,35 @@ func TestLocalResponses(t *testing.T) {
 			{"CONNECT", "CONNECT a:80 HTTP/1.1\nHost: a:80\n\n", 405, "does not support", "method"},
 			{"a loop", request("GET", "/app", "Via: 1.1 x, 1.1 "+strings.ToUpper(headers.Pseudonym(idOf("front")))), 508, "loop detected", "loop"},
 			{"no route", request("GET", "/else"), 404, "No route", "route"},
-			{"a path with two readings", request("GET", "/app/../else"), 400, `ambiguous because it contains "app/.."`, "readings"},
+			{"an ambiguous path", request("GET", "/app/../else"), 400, `ambiguous because it contains "app/.."`, "readings"},
 			{"a path that is encoded without need", request("GET", "/%61pp"), 200, "physical", ""},
-			{"two readings that lead to the same place", request("GET", "/app/x/../y"), 200, "physical", ""},
+			{"an ambiguous path with only one route", request("GET", "/app/x/../y"), 200, "physical", ""},
 			{"a path with a fragment", request("GET", "/app#x"), 400, "unencoded character", "target"},
-			{"a farm that nobody serves", request("GET", "/none"), 503, `farm "nobody"`, "empty"},
+			{"a farm without members", request("GET", "/none"), 503, `farm "nobody"`, "empty"},
 			{"the status page", request("GET", "/backhand/x"), 200, "status", "status"},
 			{"the bare status path", request("GET", "/backhand?a=1"), 200, "status", "status"},
-			{"the status page in disguise", request("GET", "/%62ackhand/x"), 200, "status", "status"},
+			{"the status page, percent-encoded", request("GET", "/%62ackhand/x"), 200, "status", "status"},
 			{"the status page behind two slashes", request("GET", "//backhand/x"), 200, "status", "status"},
 			{"the status page with parameters", request("GET", "/backhand;a/x"), 200, "status", "status"},
 			{"the status page with a slash encoded", request("GET", "/backhand%2Fx"), 400, `because it contains "backhand%2Fx"`, "readings"},
 			{"the status page behind a backslash", request("GET", "/\\backhand"), 400, "is ambiguous", "readings"},
 			{"a route behind two slashes", request("GET", "//app/x"), 200, "physical", ""},
-			{"two slashes behind a detour", request("GET", "/x/..//app/x"), 400, "is ambiguous", "readings"},
-			{"a backslash that leads round a route", request("GET", "/\\app/x"), 400, "is ambiguous", "readings"},
-			{"a backslash for the border of a segment", request("GET", "/app\\x"), 400, "is ambiguous", "readings"},
+			{"two slashes after a dot segment", request("GET", "/x/..//app/x"), 400, "is ambiguous", "readings"},
+			{"a backslash that bypasses a route", request("GET", "/\\app/x"), 400, "is ambiguous", "readings"},
+			{"a backslash as segment separator", request("GET", "/app\\x"), 400, "is ambiguous", "readings"},
 			{"slashes that change no route", request("GET", "/app//x\\y//"), 200, "physical", ""},
 			{"parameters of a segment, which do not count", request("GET", "/app;a/x"), 200, "physical", ""},
 			{"parameters that some read as a dot segment", request("GET", "/app/..;a/x"), 400, `because it contains "..;a"`, "readings"},
 			{"a target of another scheme", request("GET", "x:/foo://h/app"), 400, "does not match the method", "target_form"},
-			{"the status page by a detour", request("GET", "/app/../backhand/"), 400, "is ambiguous", "readings"},
-			{"the status page is before loops", request("GET", "/backhand/", "Via: 1.1 "+headers.Pseudonym(idOf("front"))), 200, "status", "status"},
+			{"the status page through a dot segment", request("GET", "/app/../backhand/"), 400, "is ambiguous", "readings"},
+			{"the status page precedes loop detection", request("GET", "/backhand/", "Via: 1.1 "+headers.Pseudonym(idOf("front"))), 200, "status", "status"},
 			{"TRACE that may go no further", request("TRACE", "/app", "Max-Forwards: 0"), 405, "", "method"},
 			{"OPTIONS that may go no further", request("OPTIONS", "/app", "Max-Forwards: 0"), 204, "", "options"},
 			{"a hop header from a client", request("GET", "/app", "Backhand-Hop: v1 x web 1.2.3.4 http"), 421, "not trusted", "hop"},
 		} {
 			got := l.send(tc.request)
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
-				t.Errorf("%s: %d %q, want %d and %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
+				t.Errorf("%s: got %d %q, want %d and %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
 			}
 			if o := l.outcome(); o.Status != tc.status || o.Reason != tc.reason || (o.Err != nil) != (tc.status >= 400) {
 				t.Errorf("%s: outcome %d, %q, %v; want %d, %q", tc.what, o.Status, o.Reason, o.Err, tc.status, tc.reason)
@@ -250,16 +250,16 @@ func TestLocalResponses(t *testing.T) {
 				t.Errorf("%s: the field %s is missing or wrong in %v", tc.what, missing, got.Header)
 			}
 			if tc.status >= 400 && (!strings.HasSuffix(withoutRequestID(got.body), ".\n") || got.Header.Get("Content-Type") != "text/plain; charset=utf-8") {
-				t.Errorf("%s: %q is no sentence in plain text", tc.what, got.body)
+				t.Errorf("%s: got %q, want a sentence in plain text", tc.what, got.body)
 			}
 		}
 		if n := h.InFlight(); n != 0 {
-			t.Errorf("%d requests count as under way", n)
+			t.Errorf("got %d requests in flight, want 0", n)
 		}
 	})
 }
 
-// missingField returns which field that belongs to the status is not there.
+// missingField returns the name of a header that the status requires but the response lacks.
 func missingField(got reply) string {
 	for status, want := range map[int][2]string{
 		405: {"Allow", "GET"}, 204: {"Allow", "GET"}, 503: {"Retry-After", "1"},
@@ -295,7 +295,7 @@ func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 			h.SetSite(&Site{Origins: tc.origins})
 			got := l.get("/")
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
-				t.Errorf("%s: %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
+				t.Errorf("%s: got %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
 			}
 			if o := l.outcome(); o.Route != "" || o.Self != (tc.status != 404) {
 				t.Errorf("%s: the outcome has route %q, self %v", tc.what, o.Route, o.Self)
@@ -319,8 +319,8 @@ func TestHop(t *testing.T) {
 			{"from the front itself", "10.0.0.1", hopOf("front", "web"), 200, ""},
 			{"from a client", "192.0.2.7", hopOf("front", "web"), 421, "hop"},
 			{"from an accepted address that has another id", "10.0.0.3", hopOf("front", "web"), 421, "hop"},
-			{"from an accepted address of nobody", "10.0.0.77", hopOf("front", "web"), 421, "hop"},
-			{"from a node that nobody knows", "10.0.0.1", hopOf("ghost", "web"), 421, "hop"},
+			{"from an accepted address without a node", "10.0.0.77", hopOf("front", "web"), 421, "hop"},
+			{"from an unknown node", "10.0.0.1", hopOf("ghost", "web"), 421, "hop"},
 			{"malformed", "10.0.0.1", "Backhand-Hop: v1 web", 421, "hop"},
 			{"for a farm that is not served", "10.0.0.1", hopOf("front", "api"), 503, "origin"},
 		} {
@@ -344,7 +344,7 @@ func TestHop(t *testing.T) {
 	})
 }
 
-// One hop ever: a member whose own chain would send the request on serves it all the same.
+// A request makes at most one hop: the member serves it even if its own chain would forward it.
 func TestOneHopOnly(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -377,7 +377,7 @@ func TestHopHeadersDependOnMemberKind(t *testing.T) {
 				w.Header().Set("Backhand-Proof", "v1")
 				w.Header().Set("Backhand-Refused", "origin")
 				w.Header().Set("Trailer", "Backhand-Sum, X-Sum")
-				w.WriteHeader(503) // none of them is an agent: no refusal
+				w.WriteHeader(503) // not a refusal, since none of these is an agent
 				echo(w, r)
 				w.Header().Set("Backhand-Sum", "1")
 				w.Header().Set("X-Sum", "2")
@@ -396,7 +396,7 @@ func TestHopHeadersDependOnMemberKind(t *testing.T) {
 			}
 			for name := range got.Header {
 				if strings.HasPrefix(name, "Backhand") {
-					t.Errorf("%s: the client sees %s", who, name)
+					t.Errorf("%s: the client received %s", who, name)
 				}
 			}
 			if d := cmp.Diff(http.Header{"X-Sum": {"2"}, "X-Late": {"4"}}, got.Trailer); d != "" {
@@ -410,7 +410,7 @@ func TestHopHeadersDependOnMemberKind(t *testing.T) {
 				t.Errorf("%s: failed %d, refused %d, outstanding %d; want 1, 0, 0", who, live.Failed(), live.Refused(), live.Outstanding())
 			}
 			if h := l.liveOf("web", who).LastHeard(); who != "front" && h.At != 0 {
-				t.Errorf("%s: is no agent, and is believed about its load: %+v", who, h)
+				t.Errorf("%s is not an agent, but its load report was recorded: %+v", who, h)
 			}
 		}
 	})
@@ -445,7 +445,7 @@ func TestResponsesPassUnchanged(t *testing.T) {
 		}
 		got := l.get("/hidden")
 		if got.Header["X-Private"] != nil || got.Header["Keep-Alive"] != nil || got.body != "\x1f\x8b" || len(got.Header["Via"]) != 1 {
-			t.Errorf("hop-by-hop fields of a response: %+v, body %q", got.Header, got.body)
+			t.Errorf("hop-by-hop headers of a response: %+v, body %q", got.Header, got.body)
 		}
 		c := l.conn(clientAddr, frontAddr)
 		go func() { _, _ = io.WriteString(c, "GET /hints HTTP/1.1\r\nHost: x\r\n\r\n") }()
@@ -455,7 +455,7 @@ func TestResponsesPassUnchanged(t *testing.T) {
 			t.Errorf("early hints come as %+v, %v", first, err)
 		}
 		if second, err := http.ReadResponse(r, nil); err != nil || second.StatusCode != 204 {
-			t.Errorf("and after them %+v, %v", second, err)
+			t.Errorf("after the early hints: got %+v, %v, want 204", second, err)
 		}
 	})
 }
@@ -470,14 +470,14 @@ func TestRedirect(t *testing.T) {
 		for _, tc := range []struct {
 			what     string
 			chain    []string
-			location string // "": a hop
+			location string // empty: proxied instead of redirected
 			body     string
 		}{
 			{"to a host", []string{"order p", "redirect www.example:8080"}, "http://www.example:8080/a%7e?b;c", "This request is redirected"},
-			{"no host is a hop", []string{"order p", "redirect"}, "", "p"},
+			{"proxied if there is no host", []string{"order p", "redirect"}, "", "p"},
 			{"never to oneself", []string{"order front", "redirect www.example"}, "", "self"},
-			{"a name that is no host is a hop", []string{"order p", "redirect evil.example/x"}, "", "p"},
-			{"nor one with a space", []string{"order p", "redirect evil.example X"}, "", "p"},
+			{"proxied if the host has a path", []string{"order p", "redirect evil.example/x"}, "", "p"},
+			{"proxied if the host has a space", []string{"order p", "redirect evil.example X"}, "", "p"},
 		} {
 			s := l.toWeb(tc.chain...)
 			s.Origins = []*Origin{origin("web", "127.0.0.1:8081")}
@@ -510,7 +510,7 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		h := l.agent("front", frontAddr, site("old"))
 		slow := make(chan reply, 1)
 		go func() { slow <- l.get("/gate") }()
-		// A body that comes late: the decision is made after the reload, by the site from before it.
+		// With a late body, the member is chosen after the reload, but still by the old site.
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\na")
 		synctest.Wait()
@@ -518,7 +518,7 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 			t.Errorf("%d requests in flight, want 2", h.InFlight())
 		}
 		next := site("new")
-		next.ResponseHead = time.Hour // other connections, too
+		next.ResponseHead = time.Hour // also replaces the connections
 		h.SetSite(next)
 		write(t, c, "b")
 		if got := l.read(c, "POST"); got.body != "old" {
@@ -539,7 +539,7 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := h.Drain(short); err == nil || !strings.Contains(err.Error(), "1 requests") {
-			t.Errorf("Drain that may wait a second says %v", err)
+			t.Errorf("Drain with a one-second deadline returned %v", err)
 		}
 		close(goOn)
 		if got := <-slow; got.body != "late" {

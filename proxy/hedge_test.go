@@ -25,10 +25,11 @@ var hedgeGets = flag.Int("hedge.gets", 600, "how many GETs each row of TestOneMe
 const (
 	usualTime = 20 * time.Millisecond
 	forEver   = time.Hour
-	blackHole = 2 * forEver // and new connections get no answer either
+	blackHole = 2 * forEver // new connections time out too
 )
 
-// pacedMember is a web server that takes as long as it is told to, but for paths that say so themselves: /takes/3s.
+// pacedMember is a web server with a configurable response time. A path such as /takes/3s overrides
+// it.
 type pacedMember struct {
 	takes, status, asked, cancelled atomic.Int64
 }
@@ -64,7 +65,7 @@ func (m *pacedMember) as(name string) http.HandlerFunc {
 // pacedFarm starts a front and n members, m0 and so on.
 func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	members := make([]pacedMember, n)
-	l.addNode("front", frontAddr).Interval = time.Hour // none falls silent
+	l.addNode("front", frontAddr).Interval = time.Hour // heartbeats never expire
 	for i := range members {
 		name, addr := fmt.Sprint("m", i), fmt.Sprintf("10.0.1.%d:80", i)
 		members[i].is(usualTime, 200)
@@ -80,7 +81,7 @@ func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	var snap atomic.Pointer[node.Snapshot]
 	front := l.agent("front", frontAddr, s)
 	front.cfg.Seed = func() uint64 { return seed.Add(1) }
-	front.cfg.Snapshot = func() *node.Snapshot { // with an old one, chains would never forget a failure
+	front.cfg.Snapshot = func() *node.Snapshot { // with a stale snapshot, chains would never forget a failure
 		if last := snap.Load(); last == nil || time.Since(last.Taken) > 100*time.Millisecond {
 			snap.Store(l.snapshot("front"))
 		}
@@ -89,7 +90,8 @@ func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	return members
 }
 
-// steady sends n GETs at even intervals, whether those before were answered or not, and returns their outcomes, the quickest first.
+// steady sends n GETs at a fixed rate without waiting for responses, and returns their outcomes,
+// fastest first.
 func (l *lab) steady(n int, every time.Duration, target string) (all []*Outcome, hedges int) {
 	before := l.outcomes()
 	var wg sync.WaitGroup
@@ -115,16 +117,16 @@ func (l *lab) hedgedSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
-// earn has so many requests answered in time as n hedges cost.
+// earn sends enough fast requests to earn the budget for n hedges.
 func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond, "/") }
 
-// With the default chain, at 200 GETs a second that take 20 ms.
+// Uses the default chain and 200 GETs per second that take 20 ms each.
 func TestOneMemberOfElevenLags(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		nodes  bool
 		takes  time.Duration
-		part   float64 // of the GETs
+		part   float64 // fraction of the GETs that must finish in time
 		within time.Duration
 	}{
 		{"a physical that is stopped", false, forEver, 1, time.Second},
@@ -140,7 +142,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 					route := Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
 					members := l.pacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
 					if tc.takes == blackHole {
-						l.steady(100, time.Millisecond, "/") // so that there are connections
+						l.steady(100, time.Millisecond, "/") // opens the connections
 						l.net.mu.Lock()
 						l.net.dark["10.0.1.0:80"] = true
 						l.net.mu.Unlock()
@@ -177,11 +179,11 @@ func TestHedgeWinner(t *testing.T) {
 		first, second does
 		want          string
 	}{
-		{"the second is first", does{forEver, 200}, does{20 * ms, 200}, "200 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
+		{"the copy wins", does{forEver, 200}, does{20 * ms, 200}, "200 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
 		{"the copy's 404 waits", does{900 * ms, 200}, does{20 * ms, 404}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
 		{"the copy's 302 waits", does{900 * ms, 200}, does{20 * ms, 302}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
 		{"the copy's 404 replaces a 500", does{900 * ms, 500}, does{20 * ms, 404}, "404 m1 after 900ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
-		{"the first is first", does{110 * ms, 200}, does{forEver, 200}, "200 m0 after 110ms, lost, 2 attempts, failed 0 0, cancelled 0 1"},
+		{"the original wins", does{110 * ms, 200}, does{forEver, 200}, "200 m0 after 110ms, lost, 2 attempts, failed 0 0, cancelled 0 1"},
 		{"the second says 500", does{900 * ms, 200}, does{20 * ms, 500}, "200 m0 after 900ms, lost, 2 attempts, failed 0 1, cancelled 0 0"},
 		{"the first says 500", does{110 * ms, 500}, does{300 * ms, 200}, "200 m1 after 400ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
 		{"both say 500 or more", does{110 * ms, 500}, does{20 * ms, 503}, "500 m0 after 120ms, lost, 2 attempts, failed 1 1, cancelled 0 0"},
@@ -200,21 +202,22 @@ func TestHedgeWinner(t *testing.T) {
 				got := fmt.Sprintf("%d %s after %v, %s, %d attempts, failed %d %d, cancelled %d %d", r.StatusCode, o.Member.Name, o.Took.Round(ms), o.Hedge,
 					o.Attempts, a.Failed(), b.Failed(), m[0].cancelled.Load(), m[1].cancelled.Load())
 				if got != tc.want || r.StatusCode != 504 && r.body != o.Member.Name || a.Outstanding() != 0 || b.Outstanding() != 0 {
-					t.Errorf("got  %s\nwant %s\nthe body is %q, under way are %d and %d", got, tc.want, r.body, a.Outstanding(), b.Outstanding())
+					t.Errorf("got %s\nwant %s\nbody %q, %d and %d requests in flight", got, tc.want, r.body, a.Outstanding(), b.Outstanding())
 				}
 			})
 		})
 	}
 }
 
-// Whoever is first when both answer at one instant, the client gets one whole answer, and nothing stays counted.
+// If both members respond at the same instant, the client gets one complete response and no counter
+// leaks.
 func TestHedgeAndFirstAttemptRespondTogether(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		for range 10 {
 			m[0].is(usualTime, 200)
 			l.earn(1)
-			m[0].is(hedging.FirstCheckDelay+usualTime-50*time.Microsecond, 200) // for so long an idle pipe is looked at
+			m[0].is(hedging.FirstCheckDelay+usualTime-50*time.Microsecond, 200) // the liveness check of an idle pipe takes 50 µs
 			r, o := l.get("/"), l.outcome()
 			if o.Hedge == "" || r.body != o.Member.Name || l.liveOf("web", "m0").Outstanding() != 0 || l.liveOf("web", "m1").Outstanding() != 0 {
 				t.Fatalf("%q: %+v", r.body, o)
@@ -250,17 +253,17 @@ func TestWhichRequestsAreHedged(t *testing.T) {
 	}{
 		{"a GET", "bySession", request("GET", "/"), 0, true},
 		{"a HEAD", "bySession", request("HEAD", "/"), 0, true},
-		{"what is hashed for a cache", "byHash path", request("GET", "/"), 0, true},
+		{"hashed by path", "byHash path", request("GET", "/"), 0, true},
 		{"no POST", "bySession", request("POST", "/"), 0, false},
 		{"no DELETE", "bySession", request("DELETE", "/"), 0, false},
-		{"no GET with a body", "bySession", request("GET", "/", "Content-Length: 2") + "hi", 0, false},
-		{"no upgrade", "bySession", request("GET", "/", "Connection: upgrade", "Upgrade: websocket"), 0, false},
-		{"no session", "bySession", request("GET", "/", "Cookie: PHPSESSID=0a000100"), 0, false},
-		{"no client that is hashed", "byHash client", request("GET", "/"), 0, false},
-		{"no cookie that is hashed", "byHash cookie:a", request("GET", "/", "Cookie: a=b"), 0, false},
-		{"no login", "bySession", request("GET", "/", "Authorization: NTLM abcd"), 0, false},
-		{"no signed cookie", "bySession", request("GET", "/", "Cookie: athena=STAY"), 0, false},
-		{"nothing with one try", "bySession", request("GET", "/"), 1, false},
+		{"GET with a body", "bySession", request("GET", "/", "Content-Length: 2") + "hi", 0, false},
+		{"upgrade", "bySession", request("GET", "/", "Connection: upgrade", "Upgrade: websocket"), 0, false},
+		{"sticky session", "bySession", request("GET", "/", "Cookie: PHPSESSID=0a000100"), 0, false},
+		{"hashed by client", "byHash client", request("GET", "/"), 0, false},
+		{"hashed by cookie", "byHash cookie:a", request("GET", "/", "Cookie: a=b"), 0, false},
+		{"NTLM authentication", "bySession", request("GET", "/", "Authorization: NTLM abcd"), 0, false},
+		{"routing cookie", "bySession", request("GET", "/", "Cookie: athena=STAY"), 0, false},
+		{"only one try", "bySession", request("GET", "/"), 1, false},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.reg = candidacy.Builtin()
@@ -291,7 +294,7 @@ func TestNoHedgeWhenTheWholeFarmIsSlow(t *testing.T) {
 			m[i].is(2*time.Second, 200)
 		}
 		if _, hedges := l.steady(300, 10*time.Millisecond, "/"); hedges > 0 {
-			t.Errorf("%d hedges", hedges)
+			t.Errorf("got %d hedges", hedges)
 		}
 	})
 }
@@ -302,7 +305,7 @@ func TestSlowPageDoesNotMarkMemberSlow(t *testing.T) {
 		l.earn(4)
 		go l.get("/takes/1s")
 		if _, hedges := l.steady(120, 10*time.Millisecond, "/"); hedges > 0 {
-			t.Errorf("%d hedges at a member that answers others meanwhile", hedges)
+			t.Errorf("got %d hedges at a member that still serves other requests, want 0", hedges)
 		}
 	})
 }
@@ -381,7 +384,7 @@ func TestHedgeAtLocalOriginIsCountedOnce(t *testing.T) {
 		m.is(forEver, 200)
 		r, o := l.get("/"), l.outcome()
 		if n := own.Meter.Load(time.Now()).InFlight; r.body != "own" || !o.Self || o.Hedge != hedgeWon || n != 0 {
-			t.Errorf("%q, with %v under way at the origin: %+v", r.body, n, o)
+			t.Errorf("got %q with %v in flight at the origin: %+v", r.body, n, o)
 		}
 	})
 }

@@ -13,17 +13,17 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// mode is how far the roll-out of keys has come.
+// mode is a stage of the key rollout.
 type mode int
 
 const (
-	receiveOnly mode = iota // does not sign, and takes what is not signed
-	permissive              // signs, and takes what is not signed
-	enforce                 // signs, and takes nothing else
+	receiveOnly mode = iota // does not sign; accepts unsigned messages
+	permissive              // signs; accepts unsigned messages
+	enforce                 // signs; rejects unsigned messages
 )
 
-// keyed is a Proof by one key: HMAC-SHA256 over all of a claim. Who uses it looks at no beats, so that a proof is good for
-// ever.
+// keyed is a Proof that computes HMAC-SHA256 over the whole claim with one key. It ignores
+// heartbeats, so its signatures never expire.
 type keyed struct {
 	mode   mode
 	states sync.Pool // of *macState
@@ -92,7 +92,7 @@ func (k *keyed) Check(line string, c *Claim) error {
 
 func (k *keyed) proofOf(c Claim) string { return string(k.sign(nil, &c)) }
 
-// keyedNow is a keyed whose proofs are all newer than the last beat that was heard.
+// keyedNow is a keyed whose signatures always count as newer than the last received heartbeat.
 type keyedNow struct{ *keyed }
 
 func (k keyedNow) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }

@@ -23,8 +23,8 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// memNet is a network in memory. An address at which nobody listens refuses connections; one that is dark never
-// answers.
+// memNet is an in-memory network. An address without a listener refuses connections, and a dark
+// address lets them time out.
 type memNet struct {
 	mu        sync.Mutex
 	listeners map[string]*memListener
@@ -120,19 +120,19 @@ type lab struct {
 	done    []*Outcome          // of the front
 	last    map[string]*Outcome // the last one of each agent, by name
 	handler map[string]*Handler // by name
-	proofs  map[string]Proof    // by name of the agent; those that are not in it have no keys
+	proofs  map[string]Proof    // by agent name; agents without an entry have no keys
 }
 
-// inLab runs a test in a bubble with time and network of its own.
+// inLab runs a test in a synctest bubble with its own in-memory network.
 func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // until dials end that go on by themselves, and net/http has closed
+		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // lets background dials end and net/http close its connections
 		f(t, &lab{t: t, net: newMemNet(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Handler{}, last: map[string]*Outcome{}})
 	})
 }
 
-// testRegistry has steps that make decisions easy to foresee.
+// testRegistry returns a registry with deterministic steps.
 func testRegistry() *candidacy.Registry {
 	spec := func(name string, run func(words []string) candidacy.Func) candidacy.Spec {
 		return candidacy.Spec{Name: name, Make: func(a *candidacy.Args) candidacy.Step {
@@ -144,7 +144,7 @@ func testRegistry() *candidacy.Registry {
 		}}
 	}
 	return candidacy.NewRegistry(
-		spec("order", func(names []string) candidacy.Func { // those named, in that order
+		spec("order", func(names []string) candidacy.Func { // keeps the named members, in that order
 			return func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 				var out []*node.Member
 				for _, n := range names {
@@ -181,7 +181,7 @@ func testRegistry() *candidacy.Registry {
 				return in
 			}
 		}),
-		spec("first", func(names []string) candidacy.Func { // brings one forward
+		spec("first", func(names []string) candidacy.Func { // moves one member to the front
 			return func(_ *candidacy.Request, in []*node.Member) []*node.Member {
 				if i := slices.IndexFunc(in, func(m *node.Member) bool { return m.Name == names[0] }); i >= 0 {
 					in[0], in[i] = in[i], in[0]
@@ -189,7 +189,7 @@ func testRegistry() *candidacy.Registry {
 				return in
 			}
 		}),
-		spec("limit", func(words []string) candidacy.Func { // above how many, and how many members may refuse
+		spec("limit", func(words []string) candidacy.Func { // the load limit, and how many members may refuse
 			var limit float64
 			var hops int
 			_, _ = fmt.Sscan(strings.Join(words, " "), &limit, &hops)
@@ -204,7 +204,7 @@ func testRegistry() *candidacy.Registry {
 				return in
 			}
 		}),
-		spec("cookie", func(words []string) candidacy.Func { // keeps who is named by the cookie
+		spec("cookie", func(words []string) candidacy.Func { // keeps the member that the cookie names
 			return func(req *candidacy.Request, in []*node.Member) []*node.Member {
 				for _, v := range req.Fields.AppendCookies(nil, words[0]) {
 					return slices.DeleteFunc(in, func(m *node.Member) bool { return m.Name != v })
@@ -233,7 +233,7 @@ func (l *lab) routes(list ...Route) *Routes {
 	return rs
 }
 
-// toWeb is the site of a front: one route for all to the farm web, by this chain.
+// toWeb returns a site with one route that sends all requests to the farm web with this chain.
 func (l *lab) toWeb(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
@@ -244,7 +244,7 @@ func idOf(name string) node.ID {
 	return id
 }
 
-// addNode makes a node known to all, which serves these farms.
+// addNode adds a node that serves these farms and is known to all agents.
 func (l *lab) addNode(name, addr string, farms ...string) *node.Node {
 	n := &node.Node{
 		ID: idOf(name), Name: name, Addr: netip.MustParseAddrPort(addr), State: node.Up, Interval: time.Second,
@@ -261,8 +261,8 @@ func (l *lab) addPhysical(farm, name, rawURL string) {
 	l.phys = append(l.phys, node.Physical{Farm: farm, Name: name, URL: mustURL(rawURL)})
 }
 
-// farm is what is said of a farm: where its requests go while it is off, and while it is down, each "" for nowhere, a farm's
-// name or a URL.
+// farm returns a FarmInfo with fallbacks for the off and down states. Each is a farm name, a URL or
+// empty.
 func farm(name string, is node.Standing, off, down string) node.FarmInfo {
 	return node.FarmInfo{Name: name, Standing: is, Forwards: forwards(off, down)}
 }
@@ -277,7 +277,8 @@ func forwards(off, down string) node.Forwards {
 	return node.Forwards{Off: to(off), Down: to(down)}
 }
 
-// see has the agent of that name see these farms, and its physicals standing so, by name; the others are well.
+// see sets the farms and the states of static servers that the named agent sees. Unlisted servers
+// are healthy.
 func (l *lab) see(name string, farms []node.FarmInfo, standing map[string]node.Standing) {
 	l.farms = farms
 	l.phys = slices.Clone(l.phys)
@@ -310,7 +311,7 @@ func (l *lab) snapshot(self string) *node.Snapshot {
 	})
 }
 
-// liveOf is what the front knows of a member.
+// liveOf returns the front's live statistics for a member.
 func (l *lab) liveOf(farm, name string) *node.Live {
 	for _, m := range l.snapshot("front").Farm(farm).Members {
 		if m.Name == name {
@@ -376,14 +377,14 @@ func origin(farm, addr string) *Origin {
 	return &Origin{Farm: farm, URL: mustURL("http://" + addr), Meter: node.NewMeter(4, time.Now())}
 }
 
-// outcome returns the last one of the front, once all is quiet.
+// outcome waits until all goroutines are blocked and returns the front's last Outcome.
 func (l *lab) outcome() *Outcome {
 	l.t.Helper()
 	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.done) == 0 {
-		l.t.Fatal("the front told of no outcome")
+		l.t.Fatal("the front reported no outcome")
 	}
 	return l.done[len(l.done)-1]
 }
@@ -414,7 +415,7 @@ type reply struct {
 
 const clientAddr, frontAddr = "192.0.2.7", "10.0.0.1:80"
 
-// send writes a request, as it stands, from the client to the front and reads the response.
+// send writes a raw request from the client to the front and reads the response.
 func (l *lab) send(request string) reply { return l.sendTo(frontAddr, clientAddr, request) }
 
 func (l *lab) sendTo(to, from, request string) reply {
@@ -438,7 +439,7 @@ func (l *lab) read(c net.Conn, method string) reply {
 	return reply{res, string(b)}
 }
 
-// get is a GET of the front.
+// get sends a GET to the front.
 func (l *lab) get(target string, fields ...string) reply {
 	l.t.Helper()
 	return l.send(request("GET", target, fields...))
@@ -456,7 +457,7 @@ func lines(fields []string) string {
 	return s
 }
 
-// named answers with a name.
+// named returns a handler that responds with name.
 func named(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -464,7 +465,7 @@ func named(name string) http.HandlerFunc {
 	}
 }
 
-// echo answers with what it got: request line, Host, head, body, trailers.
+// echo responds with the request line, Host, headers, body and trailers that it received.
 func echo(w http.ResponseWriter, r *http.Request) {
 	var b strings.Builder
 	body, _ := io.ReadAll(r.Body)
@@ -475,7 +476,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, strings.ReplaceAll(b.String(), "\r\n", "\n"))
 }
 
-// field returns the values of a field in what echo sent.
+// field returns the values of a header in echo's output.
 func field(text, name string) []string {
 	var out []string
 	for l := range strings.SplitSeq(text, "\n") {

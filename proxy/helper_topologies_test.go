@@ -16,13 +16,13 @@ import (
 	"backhand/proxy"
 )
 
-// ways are those on which a request gets from a client to a web server, over real sockets.
+// ways lists the topologies between a client and a web server, over real sockets.
 var ways = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
 	"one agent":  oneAgent,
 	"two agents": twoAgents,
 }
 
-// oneAgent is a front with an origin of its own.
+// oneAgent starts a front with server as its local origin.
 func oneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
@@ -30,7 +30,7 @@ func oneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	return ln.Addr().String()
 }
 
-// twoAgents is a front that hands everything to another agent, behind which the server is.
+// twoAgents starts a front that forwards to a member agent with server as its origin.
 func twoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
@@ -72,7 +72,7 @@ func listenAt(t *testing.T, addr string) net.Listener {
 	return ln
 }
 
-// runAgent serves at ln as a node of that name among others, until the test ends.
+// runAgent serves ln as the named node of a cluster until the test ends.
 func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: named(name), Nodes: nodes, Live: node.NewLiveSet()})
@@ -93,7 +93,7 @@ func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig
 	})
 }
 
-// testTLS returns what a listener needs to speak TLS, and what a client does to believe it.
+// testTLS returns a server TLS configuration and a client configuration that trusts it.
 func testTLS(t *testing.T) (server, client *tls.Config) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil) // for its certificate, which is for example.com, too

@@ -23,9 +23,10 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// onTheWay is somebody between a front and an agent, who reads what they say, and changes heads.
+// onTheWay is a man in the middle between a front and an agent. It reads messages and edits their
+// headers.
 type onTheWay struct {
-	to                string // to whom the requests go on
+	to                string // address to forward requests to
 	request, response func(head string) string
 }
 
@@ -42,7 +43,7 @@ func (l *lab) between(addr string, w *onTheWay) {
 	})
 }
 
-// passOn reads a message, and writes it with another head. The body is as long as was announced first.
+// passOn forwards a message with edited headers. The body keeps its original length.
 func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
 	head := ""
 	for !strings.HasSuffix(head, "\r\n\r\n") {
@@ -67,7 +68,7 @@ func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
 	return err
 }
 
-// replaced changes a part of a head, which must be there.
+// replaced returns an edit that replaces a pattern, which must be present.
 func replaced(pattern, by string) func(string) string {
 	re := regexp.MustCompile(pattern)
 	return func(head string) string {
@@ -78,38 +79,38 @@ func replaced(pattern, by string) func(string) string {
 	}
 }
 
-// added adds lines to a head.
+// added returns an edit that appends header lines.
 func added(lines string) func(string) string {
 	return func(head string) string { return strings.TrimSuffix(head, "\r\n") + lines + "\r\n\r\n" }
 }
 
-// proofRow is a request to a front, which hands it to www1, and that failing to www2.
+// proofRow is a test case in which a front sends a request to www1 and, if that fails, to www2.
 type proofRow struct {
 	what                string
 	front, www1         Proof
-	limit               bool   // www1 gets one
-	down                bool   // its origin is
-	request             string // of the client; "": a GET of /
+	limit               bool   // the hop to www1 carries a load limit
+	down                bool   // the origin of www1 is down
+	request             string // the client's request; empty means GET /
 	onRequest, onAnswer func(head string) string
-	to                  string // who answers for www1; "": it does
+	to                  string // address that responds instead of www1, if any
 	want                proofResult
 }
 
 type proofResult struct {
 	status   int
-	body     string // the name of who has answered, or the reason for which an agent did not take the request
-	heard    bool   // the load of www1
-	reason   string // for which www1 did not take the request
+	body     string // the responding member's name, or the reason for an agent's rejection
+	heard    bool   // the front recorded the load of www1
+	reason   string // why www1 did not accept the request
 	refusals int
 	unproved int
 }
 
-// What becomes of most requests.
+// Common results.
 var (
 	taken      = proofResult{200, "www1", true, "", 0, 0}
 	unheard    = proofResult{200, "www1", false, "", 0, 1}
 	disproved  = proofResult{200, "www2", false, "proof", 1, 0}
-	unbelieved = proofResult{421, "proof", false, "proof", 0, 1} // the refusal is not proved either
+	unbelieved = proofResult{421, "proof", false, "proof", 0, 1} // the refusal is not authenticated either
 	downUnsaid = proofResult{503, "origin", false, "origin", 0, 1}
 )
 
@@ -119,26 +120,26 @@ func TestProofs(t *testing.T) {
 	absolute := "GET http://a.example%s HTTP/1.1\nHost: x\n\n"
 	lies := request("GET", "/", "Backhand-Proof: v1 x", "backhand_proof: y", "Connection: Backhand-Proof")
 	for _, row := range []proofRow{
-		{what: "signed, and right", front: signed, www1: signed, want: taken},
+		{what: "a valid signature", front: signed, www1: signed, want: taken},
 		{what: "signed with a limit", front: signed, www1: signed, limit: true, want: taken},
 		{what: "an absolute target", front: signed, www1: signed, request: fmt.Sprintf(absolute, "/b?c"), want: taken},
-		{what: "one without a path", front: signed, www1: signed, request: fmt.Sprintf(absolute, "?c"), want: taken},
+		{what: "an absolute target without a path", front: signed, www1: signed, request: fmt.Sprintf(absolute, "?c"), want: taken},
 		{what: "a query", front: signed, www1: signed, request: request("DELETE", "/a//b%2fc?d=e?f"), want: taken},
-		{what: "what a client calls a proof", front: signed, www1: signed, request: lies, want: taken},
+		{what: "a signature header from the client", front: signed, www1: signed, request: lies, want: taken},
 		{what: "a refusal", front: signed, www1: signed, down: true, want: proofResult{200, "www2", true, "origin", 1, 0}},
 
-		{what: "nobody has keys", want: taken},
-		{what: "the front has none, the agent insists on a proof", www1: signed, want: disproved},
-		{what: "the front does not sign yet, the agent insists", front: silent, www1: signed, want: disproved},
-		{what: "the front does not sign yet, nobody insists", front: silent, www1: willing, want: taken},
-		{what: "the agent does not sign yet, the front insists", front: signed, www1: silent, want: unheard},
-		{what: "the agent does not sign yet, nobody insists", front: willing, www1: silent, want: taken},
-		{what: "the agent has no keys, the front insists", front: signed, want: unheard},
-		{what: "the agent has no keys, the front does not insist", front: willing, want: taken},
-		{what: "a refusal that is not signed, the front insists", front: signed, www1: silent, down: true, want: downUnsaid},
-		{what: "each has a key that the other has not", front: other, www1: signed, want: unbelieved},
+		{what: "neither has keys", want: taken},
+		{what: "the front has no keys, the agent enforces", www1: signed, want: disproved},
+		{what: "the front does not sign yet, the agent enforces", front: silent, www1: signed, want: disproved},
+		{what: "the front does not sign yet, neither enforces", front: silent, www1: willing, want: taken},
+		{what: "the agent does not sign yet, the front enforces", front: signed, www1: silent, want: unheard},
+		{what: "the agent does not sign yet, neither enforces", front: willing, www1: silent, want: taken},
+		{what: "the agent has no keys, the front enforces", front: signed, want: unheard},
+		{what: "the agent has no keys, the front does not enforce", front: willing, want: taken},
+		{what: "an unsigned refusal, the front enforces", front: signed, www1: silent, down: true, want: downUnsaid},
+		{what: "different keys", front: other, www1: signed, want: unbelieved},
 		{
-			what: "signed by another node than was asked", front: signed, to: "10.0.0.3:80",
+			what: "signed by the wrong node", front: signed, to: "10.0.0.3:80",
 			want: proofResult{200, "www2", false, "", 0, 1},
 		},
 	} {
@@ -146,16 +147,15 @@ func TestProofs(t *testing.T) {
 	}
 }
 
-// Somebody on the way changes what a front says.
 func TestProofsOfTamperedRequests(t *testing.T) {
 	signed, willing, silent := newKeyed("secret", enforce), newKeyed("secret", permissive), newKeyed("secret", receiveOnly)
 	for _, row := range []proofRow{
 		{what: "the proof is gone", onRequest: replaced(`Backhand-Proof: .*\r\n`, ""), want: disproved},
 		{what: "the proof is empty", onRequest: replaced(`Backhand-Proof: .*\r\n`, "Backhand-Proof:\r\n"), want: disproved},
 		{what: "the proof is forged", onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved},
-		{what: "there are two", onRequest: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: disproved},
-		{what: "it is long", onRequest: replaced(`(Backhand-Proof: .*)\r`, "${1}"+strings.Repeat("=", 99)+"\r"), want: disproved},
-		{what: "it has another name", onRequest: replaced(`Backhand-Proof`, "Backhand_Proof"), want: disproved},
+		{what: "two signatures", onRequest: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: disproved},
+		{what: "an overlong signature", onRequest: replaced(`(Backhand-Proof: .*)\r`, "${1}"+strings.Repeat("=", 99)+"\r"), want: disproved},
+		{what: "a renamed signature header", onRequest: replaced(`Backhand-Proof`, "Backhand_Proof"), want: disproved},
 
 		{what: "a replay on another path", onRequest: replaced(`^GET / `, "GET /admin "), want: unbelieved},
 		{what: "a replay with a query", onRequest: replaced(`^GET / `, "GET /?a "), want: unbelieved},
@@ -166,15 +166,15 @@ func TestProofsOfTamperedRequests(t *testing.T) {
 		{what: "a replay as https", onRequest: replaced(` http\r`, " https\r"), want: disproved},
 
 		{what: "the limit was changed", limit: true, onRequest: replaced(`Limit: 5`, "Limit: 0.1"), want: disproved},
-		{what: "it was taken away", limit: true, onRequest: replaced(`Backhand-Limit.*\r\n`, ""), want: disproved},
-		{what: "one was added", onRequest: added("Backhand-Limit: 0.1"), want: disproved},
-		{what: "it is there twice", limit: true, onRequest: added("Backhand-Limit: 5"), want: disproved},
+		{what: "the limit was removed", limit: true, onRequest: replaced(`Backhand-Limit.*\r\n`, ""), want: disproved},
+		{what: "a limit was added", onRequest: added("Backhand-Limit: 0.1"), want: disproved},
+		{what: "the limit was duplicated", limit: true, onRequest: added("Backhand-Limit: 5"), want: disproved},
 		{
-			what: "a forged proof counts less than none", front: willing, www1: willing,
+			what: "a forged signature is rejected even in permissive mode", front: willing, www1: willing,
 			onRequest: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: disproved,
 		},
 		{
-			what: "two limits, and nobody insists on a proof", front: silent, www1: willing, limit: true,
+			what: "two limits, signatures not enforced", front: silent, www1: willing, limit: true,
 			onRequest: added("Backhand-Limit: 5"), want: disproved,
 		},
 	} {
@@ -185,7 +185,6 @@ func TestProofsOfTamperedRequests(t *testing.T) {
 	}
 }
 
-// Somebody on the way changes what an agent answers.
 func TestProofsOfTamperedResponses(t *testing.T) {
 	signed := newKeyed("secret", enforce)
 	status := func(line string) func(string) string { return replaced(`^HTTP/1.1 200 OK\r\n`, line) }
@@ -194,7 +193,7 @@ func TestProofsOfTamperedResponses(t *testing.T) {
 		{what: "the load is there twice", onAnswer: replaced(`(Backhand-Load.*\r\n)`, "${1}${1}"), want: unheard},
 		{what: "the proof is gone", onAnswer: replaced(`Backhand-Proof: .*\r\n`, ""), want: unheard},
 		{what: "the proof is forged", onAnswer: replaced(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: unheard},
-		{what: "there are two", onAnswer: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: unheard},
+		{what: "two signatures", onAnswer: replaced(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: unheard},
 		{
 			what: "the load is gone, too", onAnswer: replaced(`Backhand-.*\r\n`, ""),
 			want: proofResult{200, "www1", false, "", 0, 0},
@@ -204,7 +203,7 @@ func TestProofsOfTamperedResponses(t *testing.T) {
 			want: proofResult{503, "www1", false, "", 0, 1},
 		},
 		{
-			what: "a response turned into disbelief", onAnswer: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
+			what: "a response turned into a rejected hop", onAnswer: status("HTTP/1.1 421 X\r\nBackhand-Refused: hop\r\n"),
 			want: proofResult{421, "www1", false, "", 0, 1},
 		},
 		{what: "a refusal for another reason", down: true, onAnswer: replaced(`Refused: origin`, "Refused: busy"), want: downUnsaid},
@@ -233,13 +232,13 @@ func (row *proofRow) run(t *testing.T) {
 		reply, o := l.send(cmp.Or(row.request, request("GET", "/"))), l.outcome()
 		h := l.liveOf("web", "www1").LastHeard()
 		if h.At != 0 && (h.InFlight > 1 || h.Slots != 4) {
-			t.Errorf("%s: heard %+v, which the agent has not said", row.what, h)
+			t.Errorf("%s: recorded load %+v, which the agent did not report", row.what, h)
 		}
 		got := proofResult{reply.StatusCode, reply.body, h.At != 0, "", o.Refusals, o.Unproved}
 		if www1 := l.last["www1"]; www1 != nil {
 			got.reason = www1.Reason
 		}
-		if len(got.body) > len("www1") { // a sentence of the agent's
+		if len(got.body) > len("www1") { // an error message from the agent
 			got.body = got.reason
 		}
 		if got != row.want {
@@ -247,13 +246,14 @@ func (row *proofRow) run(t *testing.T) {
 		}
 		for name := range reply.Header {
 			if strings.HasPrefix(strings.ToLower(name), "backhand") {
-				t.Errorf("%s: the client sees %s", row.what, name)
+				t.Errorf("%s: the client received %s", row.what, name)
 			}
 		}
 	})
 }
 
-// threeKeyed is a front, an agent www1 behind somebody on the way, and an agent www2. Their origins claim to be agents.
+// threeKeyed starts a front, the agent www1 behind a man in the middle, and the agent www2. Their
+// origins send forged agent headers.
 func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
@@ -264,7 +264,7 @@ func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
 			w.Header().Set("Backhand-Proof", "v1 77")
 			for name := range r.Header {
 				if strings.HasPrefix(strings.ToLower(name), "backhand") {
-					l.t.Errorf("an origin sees %s", name)
+					l.t.Errorf("an origin received %s", name)
 				}
 			}
 			_, _ = io.WriteString(w, name)
@@ -281,7 +281,8 @@ func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
 	return l.agent("front", frontAddr, &Site{})
 }
 
-// A response proves nothing of another request, and what a front has signed is no response.
+// A response signature is valid for one request only, and a request signature is not valid for a
+// response.
 func TestProofsBelongToOneRequest(t *testing.T) {
 	load := regexp.MustCompile(`Backhand-Load: .*\r\nBackhand-Proof: .*\r\n`)
 	proof := regexp.MustCompile(`Backhand-Proof: .*\r\n`)
@@ -290,10 +291,10 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 		reflects            bool // the request's proof comes back with the response
 		heard               bool
 	}{
-		{"the same once more, which only beats tell apart", "GET /a", "GET /a", false, true},
+		{"an identical request, which only heartbeats could distinguish", "GET /a", "GET /a", false, true},
 		{"another path", "GET /a", "GET /b", false, false},
 		{"another method", "GET /a", "DELETE /a", false, false},
-		{"what the front has signed itself", "GET /a", "GET /a", true, false},
+		{"the front's own signature reflected", "GET /a", "GET /a", true, false},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			key := newKeyed("secret", enforce)
@@ -318,7 +319,7 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 				time.Sleep(time.Second)
 				method, target, _ := strings.Cut(line, " ")
 				if got := l.send(request(method, target)); got.StatusCode != 200 || got.body != "www1" {
-					t.Errorf("%s: %d %q", tc.what, got.StatusCode, got.body)
+					t.Errorf("%s: got %d %q", tc.what, got.StatusCode, got.body)
 				}
 			}
 			synctest.Wait()
@@ -330,7 +331,7 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 	}
 }
 
-// A front of which no beat came for long is believed if it proves that it is there, and not if it does not.
+// A front without recent heartbeats is trusted only if its signature is fresh.
 func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 	key := newKeyed("secret", permissive)
 	for _, tc := range []struct {
@@ -338,11 +339,11 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 		front, www1 Proof
 		status      int
 	}{
-		{"it proves it", key, keyedNow{key}, 200},
-		{"what it proves may be old", key, key, 502},
-		{"by another key", newKeyed("other", permissive), keyedNow{key}, 421}, // which the front cannot read for a refusal
+		{"a fresh signature", key, keyedNow{key}, 200},
+		{"a signature that may be old", key, key, 502},
+		{"by another key", newKeyed("other", permissive), keyedNow{key}, 421}, // the front cannot authenticate this refusal
 		{"it signs nothing", newKeyed("secret", receiveOnly), keyedNow{key}, 502},
-		{"nobody has keys", nil, nil, 502},
+		{"neither has keys", nil, nil, 502},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.proofs = map[string]Proof{}
@@ -352,13 +353,13 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 			twoAgents(l)
 			time.Sleep(2 * time.Minute)
 			if got := l.get("/"); got.StatusCode != tc.status {
-				t.Errorf("%s: %d %q", tc.what, got.StatusCode, got.body)
+				t.Errorf("%s: got %d %q", tc.what, got.StatusCode, got.body)
 			}
 		})
 	}
 }
 
-// An agent signs what it answers in HTTP/2 as well, and does so for nobody who does not hand requests on.
+// An agent also signs HTTP/2 responses, but only for hop requests.
 func TestProofOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		key := newKeyed("secret", enforce)
@@ -369,11 +370,11 @@ func TestProofOverHTTP2(t *testing.T) {
 		for _, tc := range []struct {
 			what, from, hop, proof string
 			status                 int
-			answer                 *Claim // that is proved
+			answer                 *Claim // the claim that the response must sign
 		}{
 			{"a front", "10.0.0.1", hopLine, key.proofOf(said), 200, &Claim{Load: []byte("n=1 c=4 mu=0")}},
-			{"a front that proves nothing", "10.0.0.1", hopLine, "v1 x", 421, &Claim{Refused: []byte("hop")}},
-			{"somebody at another address", clientAddr, hopLine, key.proofOf(said), 421, &Claim{Refused: []byte("hop")}},
+			{"a front with an invalid signature", "10.0.0.1", hopLine, "v1 x", 421, &Claim{Refused: []byte("hop")}},
+			{"a sender at another address", clientAddr, hopLine, key.proofOf(said), 421, &Claim{Refused: []byte("hop")}},
 			{"a client", clientAddr, "", "v1 x", 200, nil},
 		} {
 			tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -391,13 +392,13 @@ func TestProofOverHTTP2(t *testing.T) {
 				want = key.proofOf(*c)
 			}
 			if got := strings.Join(res.Header[hop.HeaderProof], "|"); got != want || res.StatusCode != tc.status {
-				t.Errorf("%s: %d %q with proof %q; want %d, %q", tc.what, res.StatusCode, body, got, tc.status, want)
+				t.Errorf("%s: got %d %q with proof %q; want %d, %q", tc.what, res.StatusCode, body, got, tc.status, want)
 			}
 		}
 	})
 }
 
-// One that goes on saying what it does not prove is worth a warning.
+// A node that keeps sending unsigned responses causes a warning.
 func TestUnsignedResponsesAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.proofs = map[string]Proof{"front": newKeyed("secret", enforce)}
@@ -417,7 +418,8 @@ func TestUnsignedResponsesAreLogged(t *testing.T) {
 	})
 }
 
-// A node that has just started knows nobody yet; one that goes on disbelieving us is worth a warning.
+// A node that has just started knows no peers yet. Only one that keeps rejecting hops causes a
+// warning.
 func TestRejectedHopsAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -443,12 +445,12 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 			{"the first time", 0, false, 0},
 			{"again at once", 0, false, 0},
 			{"within two of its intervals", 2*time.Second - time.Millisecond, false, 0},
-			{"then it believes us", time.Second, true, 0},
+			{"then it accepts the hop", time.Second, true, 0},
 			{"it was started again", time.Hour, false, 0},
 			{"and a little later", time.Second, false, 0},
 			{"after more than two of its intervals", 2 * time.Second, false, 1},
-			{"not once more within a minute", 59 * time.Second, false, 1},
-			{"but after that", time.Second, false, 2},
+			{"no second warning within a minute", 59 * time.Second, false, 1},
+			{"a second warning after a minute", time.Second, false, 2},
 		} {
 			time.Sleep(step.after)
 			believes = step.believes
@@ -458,7 +460,7 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 			}
 		}
 		if !strings.Contains(log.String(), "node=young address=10.0.0.2:80") {
-			t.Errorf("the log names nobody:\n%s", log.String())
+			t.Errorf("the log does not name the node:\n%s", log.String())
 		}
 	})
 }
@@ -484,7 +486,7 @@ func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 	})
 }
 
-// fuzzed makes exchanges of an agent with keys, which has asked www1.
+// fuzzed creates exchanges for an agent with keys that has sent a request to www1.
 type fuzzed struct {
 	key   *keyed
 	h     *Handler
@@ -502,7 +504,7 @@ func newFuzzed() *fuzzed {
 	return &fuzzed{key, h, snap.Farm("web").Members[0]}
 }
 
-// request is an exchange of the request that begins with this head; nil if it is none.
+// request returns an exchange for these request headers, or nil if they are invalid.
 func (z *fuzzed) request(head string) *exchange {
 	x := &exchange{requestState: requestState{h: z.h}}
 	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
@@ -511,7 +513,7 @@ func (z *fuzzed) request(head string) *exchange {
 	return x
 }
 
-// linesOf returns the values of all lines of a field.
+// linesOf returns the values of all lines of a header.
 func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
 	for i := range s.Fields {
 		if s.Fields[i].ID == id {
@@ -521,7 +523,7 @@ func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
 	return values
 }
 
-// one returns the value of a field that is there at most once.
+// one returns the value of a header that appears at most once.
 func one(values [][]byte) []byte {
 	if len(values) == 0 {
 		return nil
@@ -529,7 +531,7 @@ func one(values [][]byte) []byte {
 	return values[0]
 }
 
-// Whatever comes in, a hop counts only with the one proof that belongs to it, to its limit and to the request.
+// A hop is trusted only with exactly one signature that matches its hop header, limit and request.
 func FuzzHopProof(f *testing.F) {
 	z := newFuzzed()
 	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
@@ -562,19 +564,20 @@ func FuzzHopProof(f *testing.F) {
 		})
 		if sign {
 			if x = z.request(head + "Backhand-Proof: " + want + "\r\n\r\n"); x == nil {
-				return // there may be as many fields as it can have
+				return // the header limit may be reached
 			}
 		}
 		x.parsedHop = seen
 		proofs := linesOf(&x.req.Section, h1.BackhandProof)
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(limits) < 2
 		if err := x.verifyHopProof(); (err == nil) != holds {
-			t.Errorf("%q: %v, want it to be believed: %v", head, err, holds)
+			t.Errorf("%q: got %v, want trusted: %v", head, err, holds)
 		}
 	})
 }
 
-// Whatever an agent answers, its load and its refusal count only with the one proof that belongs to both and to the request.
+// A load report or refusal is trusted only with exactly one signature that matches both and the
+// request.
 func FuzzResponseProof(f *testing.F) {
 	z := newFuzzed()
 	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)
@@ -610,10 +613,10 @@ func FuzzResponseProof(f *testing.F) {
 		says := len(loads)+len(refusals) > 0
 		holds := len(proofs) == 1 && string(proofs[0]) == want && len(loads) < 2 && len(refusals) < 2
 		if at.verifyHopResponse(); at.hopHeadersTrusted != (holds || !says) || (x.outcome.Unproved == 1) != (says && !holds) {
-			t.Errorf("%q is believed: %v, and counted %d times; want %v", head, at.hopHeadersTrusted, x.outcome.Unproved, holds)
+			t.Errorf("%q: got trusted %v and %d signature failures; want valid: %v", head, at.hopHeadersTrusted, x.outcome.Unproved, holds)
 		}
 		if _, heard := at.reportedLoad(); !holds && (heard || at.refusalReason() != failure.None) {
-			t.Errorf("%q counts, though it is not proved", head)
+			t.Errorf("%q was used without a valid signature", head)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// originOf answers by the path, and says about load what is none of its business.
+// originOf responds according to the path, and adds a load header that only agents may send.
 func originOf(_ int, c net.Conn, r *bufio.Reader) {
 	for {
 		req, err := http.ReadRequest(r)
@@ -47,7 +47,8 @@ func originOf(_ int, c net.Conn, r *bufio.Reader) {
 	}
 }
 
-// With each response an agent says how busy it is, and the front believes it; nobody else learns of it.
+// A member agent reports its load with each response. The front records it and hides it from
+// clients.
 func TestLoadIsRecorded(t *testing.T) { testLoadIsHeard(t, nil) }
 
 func TestLoadIsRecordedWithKeys(t *testing.T) {
@@ -65,13 +66,13 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 	}{
 		{"a response, whose request counts on both sides", request("GET", "/"), true, 200, 1, 1},
 		{"a response to HEAD", request("HEAD", "/"), true, 200, 1, 1},
-		{"one behind another for the time being", request("GET", "/hints"), true, 200, 1, 1},
-		{"one in chunks", request("GET", "/chunked", "TE: trailers", "Connection: TE"), true, 200, 1, 1},
+		{"a response after an interim response", request("GET", "/hints"), true, 200, 1, 1},
+		{"a chunked response", request("GET", "/chunked", "TE: trailers", "Connection: TE"), true, 200, 1, 1},
 		{"an error of the origin's", request("GET", "/500"), true, 500, 1, 1},
 		{"a response whose Connection names the field", request("GET", "/named"), true, 200, 1, 1},
-		{"an answer of the agent's own: one error is no load", request("POST", "/hangup"), true, 502, 0, 1},
-		{"an upgrade, which leaves both", request("GET", "/ws", upgrade), true, 101, 0, 0},
-		{"a refusal, which is in neither", request("GET", "/"), false, 503, 0, 0},
+		{"an error from the agent itself, which adds no load", request("POST", "/hangup"), true, 502, 0, 1},
+		{"an upgrade, which counts on neither side", request("GET", "/ws", upgrade), true, 101, 0, 0},
+		{"a refusal, which counts on neither side", request("GET", "/"), false, 503, 0, 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.proofs = proofs
@@ -94,7 +95,7 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 				for _, h := range []http.Header{res.Header, res.Trailer} {
 					for name := range h {
 						if strings.HasPrefix(strings.ToLower(name), "backhand") {
-							t.Errorf("%s: the client sees %s in a response %d", tc.what, name, res.StatusCode)
+							t.Errorf("%s: the client received %s in a response %d", tc.what, name, res.StatusCode)
 						}
 					}
 				}
@@ -115,7 +116,7 @@ func testLoadIsHeard(t *testing.T, proofs map[string]Proof) {
 	}
 }
 
-// What is malformed is as if nobody had said it, and counts as nobody's fault.
+// A malformed load report is ignored and is not a member failure.
 func TestUntrustedLoadsAreIgnored(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -175,7 +176,7 @@ func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 	})
 }
 
-// An agent says its load to another one over HTTP/2 as well, and to nobody else.
+// Over HTTP/2 too, an agent reports its load only to other agents.
 func TestLoadOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		twoAgents(l)
@@ -197,7 +198,8 @@ func TestLoadOverHTTP2(t *testing.T) {
 	})
 }
 
-// Chains know how busy the own origin is as they know it of others: from its responses, those to other agents included.
+// The local origin's load is recorded from its responses like any member's, including responses to
+// hops.
 func TestLocalLoadIsRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -209,17 +211,18 @@ func TestLocalLoadIsRecorded(t *testing.T) {
 		heard := func() node.Heard { return l.liveOf("web", "front").LastHeard() }
 		l.get("/")
 		if h := heard(); h.InFlight != 1 || h.Own != 1 || h.Slots != 4 {
-			t.Errorf("of a client's request is heard %+v", h)
+			t.Errorf("load after a client's request: %+v", h)
 		}
 		time.Sleep(time.Second)
 		l.sendTo(frontAddr, "10.0.0.9", request("GET", "/", hopFrom("other")))
 		if h := heard(); h.InFlight != 1 || h.Own != 0 || h.At != time.Now().UnixNano() {
-			t.Errorf("of another agent's request is heard %+v", h)
+			t.Errorf("load after a hop: %+v", h)
 		}
 	})
 }
 
-// The request counts on both sides until the last byte of its response was passed on, however slow its client.
+// A request is in flight on both sides until its last response byte is forwarded, however slow the
+// client.
 func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		front, member := twoAgents(l)
@@ -246,19 +249,20 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 			}
 			live := l.liveOf("web", "www1")
 			if n := readMeter(own.Meter, time.Now()).InFlight; n != 1 || live.Outstanding() != 1 || front.InFlight() != 1 {
-				t.Errorf("before the end: %v under way at the agent, %d at the front", n, live.Outstanding())
+				t.Errorf("before the end: got %v in flight at the agent and %d at the front, want 1 each", n, live.Outstanding())
 			}
 			_, _ = io.Copy(io.Discard, res.Body)
 			synctest.Wait()
 			if n := own.Meter.Load(time.Now()).InFlight; n != 0 || live.Outstanding() != 0 || front.InFlight() != 0 {
-				t.Errorf("at the end: %v under way at the agent, %d at the front", n, live.Outstanding())
+				t.Errorf("at the end: got %v in flight at the agent and %d at the front, want 0", n, live.Outstanding())
 			}
 		}
 	})
 }
 
-// threeAgents are nodes www1, www2 and www3 that serve web, and a node other that hands requests to them. Their origins
-// say their own name, what they see of Backhand fields, and hold back requests for /hold until they are released.
+// threeAgents has the nodes www1, www2 and www3, which serve web, and the node other, which sends
+// them hops. Each origin reports its name and any Backhand headers, and blocks requests for /hold
+// until released.
 type threeAgents struct {
 	*lab
 	front   *Handler
@@ -309,12 +313,12 @@ func (a *threeAgents) origin(name string) http.HandlerFunc {
 	}
 }
 
-// hopFrom is the field with which a node hands a request on.
+// hopFrom returns the hop header that the named node sends.
 func hopFrom(name string) string {
 	return "Backhand-Hop: " + string(hop.Info{Sender: idOf(name), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 }
 
-// busy has the node that is the ith work on so many requests, which another one has handed to it.
+// busy puts n requests in flight on node i, as hops from another node.
 func (a *threeAgents) busy(i, n int) {
 	for range n {
 		c := a.conn("10.0.0.9", fmt.Sprintf("10.0.0.%d:80", 1+i))
@@ -325,8 +329,8 @@ func (a *threeAgents) busy(i, n int) {
 	synctest.Wait()
 }
 
-// A node that is busier than the limit sends the request back, and another one takes it. The one that would be the last is
-// not told of any limit.
+// A node whose load exceeds the limit refuses the request, and another node serves it. The last
+// candidate is sent no limit.
 func TestLoadLimit(t *testing.T) {
 	get, big := request("GET", "/"), strings.Repeat("x", 100<<10)
 	post := func(body string) string {
@@ -335,7 +339,7 @@ func TestLoadLimit(t *testing.T) {
 	chunked := "POST / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n"
 	for _, tc := range []struct {
 		what     string
-		busy     [3]int // requests under way already
+		busy     [3]int // requests already in flight
 		chain    []string
 		tries    int
 		request  string
@@ -346,9 +350,9 @@ func TestLoadLimit(t *testing.T) {
 		{"without a limit", [3]int{2}, []string{"order www1 www2"}, 3, get, "www1 0", 0, 1},
 		{"as busy as the limit", [3]int{2}, []string{"order www1 www2", "limit 2 2"}, 3, get, "www1 0", 0, 1},
 		{"busier than the limit", [3]int{2}, []string{"order www1 www2", "limit 1.5 2"}, 3, get, "www2 0", 1, 1},
-		{"busier than almost nothing", [3]int{1}, []string{"order www1 www2", "limit 0.0000000001 2"}, 3, get, "www2 0", 1, 1},
-		{"a POST with a body that is kept", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 3, post("hello"), "www2 5", 1, 1},
-		{"a chunked body that is here", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 3, chunked + "5\nhello\n0\n\n", "www2 5", 1, 1},
+		{"a limit near zero", [3]int{1}, []string{"order www1 www2", "limit 0.0000000001 2"}, 3, get, "www2 0", 1, 1},
+		{"a POST with a buffered body", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 3, post("hello"), "www2 5", 1, 1},
+		{"a complete chunked body", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 3, chunked + "5\nhello\n0\n\n", "www2 5", 1, 1},
 		{"a body that is too long", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 3, post(big), "www1 102400", 0, 1},
 		{
 			"a chunked body that is too long",
@@ -357,8 +361,8 @@ func TestLoadLimit(t *testing.T) {
 			3,
 			chunked + "19000\n" + big + "\n0\n\n", "www1 102400", 0, 1,
 		},
-		{"nobody may refuse", [3]int{2}, []string{"order www1 www2", "limit 1 0"}, 3, get, "www1 0", 0, 1},
-		{"nobody else is left", [3]int{2}, []string{"order www1", "limit 1 2"}, 3, get, "www1 0", 0, 1},
+		{"no refusals allowed", [3]int{2}, []string{"order www1 www2", "limit 1 0"}, 3, get, "www1 0", 0, 1},
+		{"no other member", [3]int{2}, []string{"order www1", "limit 1 2"}, 3, get, "www1 0", 0, 1},
 		{"no other may be tried", [3]int{2}, []string{"order www1 www2", "limit 1 2"}, 1, get, "www1 0", 0, 1},
 		{"the last may not refuse", [3]int{2, 2, 0}, []string{"order www1 www2 www3", "limit 1 1"}, 3, get, "www2 0", 1, 1},
 		{"two may refuse", [3]int{2, 2, 0}, []string{"order www1 www2 www3", "limit 1 2"}, 3, get, "www3 0", 2, 1},
@@ -378,12 +382,12 @@ func TestLoadLimit(t *testing.T) {
 			a.front.SetSite(s)
 			got, o := l.send(tc.request), l.outcome()
 			if got.body != tc.want || o.Refusals != tc.refusals || o.Attempts != tc.attempts || o.Err != nil {
-				t.Errorf("%s: %q after %d refusals and %d attempts, %v; want %q, %d, %d",
+				t.Errorf("%s: got %q after %d refusals and %d attempts, %v; want %q, %d, %d",
 					tc.what, got.body, o.Refusals, o.Attempts, o.Err, tc.want, tc.refusals, tc.attempts)
 			}
 			for name := range got.Header {
 				if strings.HasPrefix(name, "Backhand") {
-					t.Errorf("%s: the client sees %s", tc.what, name)
+					t.Errorf("%s: the client received %s", tc.what, name)
 				}
 			}
 			refused := 0
@@ -393,10 +397,10 @@ func TestLoadLimit(t *testing.T) {
 					t.Errorf("%s: %s failed %d, outstanding %d", tc.what, name, live.Failed(), live.Outstanding())
 				}
 				if load := a.origins[name].Meter.Load(time.Now()); load.InFlight != float64(tc.busy[i]) {
-					t.Errorf("%s: %s has %v under way, want %d", tc.what, name, load.InFlight, tc.busy[i])
+					t.Errorf("%s: %s has %v in flight, want %d", tc.what, name, load.InFlight, tc.busy[i])
 				}
 				if h := live.LastHeard(); live.Refused() > 0 && (h.InFlight != float64(tc.busy[i]) || h.Own != 0) && !strings.HasPrefix(tc.want, name) {
-					t.Errorf("%s: of %s is heard %+v with the refusal", tc.what, name, h)
+					t.Errorf("%s: %s reported load %+v with its refusal", tc.what, name, h)
 				}
 				refused += int(live.Refused())
 			}
@@ -407,8 +411,7 @@ func TestLoadLimit(t *testing.T) {
 	}
 }
 
-// A refusal charges the origin with nothing, and is counted.
-// Where the last that may refuse has no origin, those who were only too busy are asked once more.
+// If the last member's origin is down, members that refused only for being busy are tried again.
 func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -425,7 +428,7 @@ func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	})
 }
 
-// So they are where the last one says nothing: nobody waits long for him.
+// Busy members are also tried again, without a long wait, if the last member does not respond.
 func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -450,7 +453,7 @@ func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 		var m node.Service
 		a.origins["www1"].Meter.Read(&m, time.Now())
 		if math.Round(m.Arrivals) != 2 || math.Round(m.Refusals) != 1 || m.Errors != 0 || m.InFlight != 2 || m.Served != 0 {
-			t.Errorf("the meter says %+v", m)
+			t.Errorf("unexpected meter reading %+v", m)
 		}
 		if a.asked["www1"] != 0 || a.asked["www2"] != 1 {
 			t.Errorf("the origins were asked %v", a.asked)
@@ -458,7 +461,7 @@ func TestLoadLimitIsCheckedBeforeTheOrigin(t *testing.T) {
 	})
 }
 
-// Only agents may say how busy an origin may be, and only in a way that agents write.
+// A load limit applies only if it is well formed and comes from a trusted agent.
 func TestIgnoredLoadLimits(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -470,14 +473,14 @@ func TestIgnoredLoadLimits(t *testing.T) {
 			refused        string
 		}{
 			{"a limit over a hop", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: 1"}, "busy"},
-			{"a limit that is kept", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: 2"}, ""},
+			{"a limit that is not exceeded", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: 2"}, ""},
 			{"a limit that is no number", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: 1e0"}, ""},
 			{"a limit below zero", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: -1"}, ""},
 			{"two limits", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand-Limit: 1", "Backhand-Limit: 1"}, ""},
 			{"another spelling", "10.0.0.2:80", "10.0.0.9", []string{hopFrom("other"), "Backhand_Limit: 1"}, ""},
 			{"a client's limit at the agent", "10.0.0.2:80", clientAddr, []string{"Backhand-Limit: 1", "Backhand-Load: n=1 c=1 mu=1"}, ""},
 			{"a client's limit at the front", frontAddr, clientAddr, []string{"Backhand-Limit: 1", "Backhand-Load: n=1 c=1 mu=1"}, ""},
-			{"a limit with a hop that is not believed", "10.0.0.2:80", clientAddr, []string{hopFrom("other"), "Backhand-Limit: 9"}, "hop"},
+			{"a limit on an untrusted hop", "10.0.0.2:80", clientAddr, []string{hopFrom("other"), "Backhand-Limit: 9"}, "hop"},
 		} {
 			got := l.sendTo(tc.to, tc.from, request("GET", "/", tc.fields...))
 			if refused := got.Header.Get("Backhand-Refused"); refused != tc.refused || refused == "" && got.body != "www1 0" {
@@ -485,13 +488,14 @@ func TestIgnoredLoadLimits(t *testing.T) {
 			}
 			load := got.Header["Backhand-Load"]
 			if over := tc.from == "10.0.0.9"; len(load) > 1 || (len(load) == 1) != over {
-				t.Errorf("%s: the load is said as %q", tc.what, load)
+				t.Errorf("%s: got load header %q", tc.what, load)
 			}
 		}
 	})
 }
 
-// An origin all of whose connections are in use is no reason to keep a request that another member can take.
+// If all origin connections are in use, the agent refuses the hop so that another member can serve
+// it.
 func TestFullQueueOnAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -510,12 +514,12 @@ func TestFullQueueOnAHop(t *testing.T) {
 		time.Sleep(time.Second)
 		var m node.Service
 		if full.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 2 || m.Refusals == 0 {
-			t.Errorf("the meter says %+v", m)
+			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})
 }
 
-// The brake sees what goes over the wire, and what it says goes there.
+// The predict step counts the requests sent to a node since its last heartbeat.
 func TestPrediction(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -533,10 +537,10 @@ func TestPrediction(t *testing.T) {
 		}{
 			{"a node", "www1", []string{"order www1 www2", "predict"}, 1},
 			{"once more", "www1", []string{"order www1", "predict"}, 2},
-			{"a chain that does not want it", "www1", []string{"order www1"}, 2},
-			{"the client goes there itself", "www2", []string{"order www2", "predict", "redirect www2"}, 1},
+			{"a chain without predict", "www1", []string{"order www1"}, 2},
+			{"a redirect", "www2", []string{"order www2", "predict", "redirect www2"}, 1},
 			{"a node that cannot be connected to", "dead", []string{"order dead", "predict"}, 1},
-			{"a physical, which has no beats", "p", []string{"order p", "predict"}, 0},
+			{"a static server, which has no heartbeats", "p", []string{"order p", "predict"}, 0},
 			{"nobody", "www3", []string{"order nobody", "predict"}, 0},
 		} {
 			a.front.SetSite(l.toWeb(tc.chain...))

@@ -54,7 +54,7 @@ func TestCheckHopSender(t *testing.T) {
 		{"another accepted address", "front", "10.0.0.9", "different address"},
 		{"another node's address", "front", "10.0.0.5", "different address"},
 		{"an address that is not accepted", "far", "172.16.0.1", "outside gossip.accept"},
-		{"a node that nobody knows", "ghost", "10.0.0.2", "is unknown"},
+		{"an unknown node", "ghost", "10.0.0.2", "is unknown"},
 		{"a host that only sends heartbeats", "apache", "10.0.0.7", "is untrusted"},
 		{"ourselves", "me", "10.0.0.1", "this node's own id"},
 		{"silent for more than a minute", "old", "10.0.0.5", "silent"},
@@ -67,11 +67,11 @@ func TestCheckHopSender(t *testing.T) {
 	}
 	h.cfg.Accept = nil
 	if h.checkHopSender(hop.Info{Sender: idOf("front")}, netip.MustParseAddr("10.0.0.2"), now) == nil {
-		t.Error("without Accept a hop is believed")
+		t.Error("a hop is trusted although Accept is unset")
 	}
 }
 
-// Over real sockets on loopback: a front at 127.0.0.2 hands requests to an agent at 127.0.0.3, many at once.
+// A front at 127.0.0.2 sends concurrent requests to an agent at 127.0.0.3, over real sockets.
 func TestAgentsOverTCP(t *testing.T) {
 	backend := httptest.NewServer(named("origin"))
 	defer backend.Close()
@@ -126,11 +126,11 @@ func TestAgentsOverTCP(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	if hops != 160 {
-		t.Errorf("%d requests came over a hop that was believed, want 160", hops)
+		t.Errorf("got %d trusted hops, want 160", hops)
 	}
 }
 
-// postMany posts from several clients at the same time, and expects what the origin says.
+// postMany posts from several concurrent clients and expects the origin's response.
 func postMany(t *testing.T, url string, clients, each int) {
 	var wg sync.WaitGroup
 	for range clients {
@@ -146,7 +146,7 @@ func postMany(t *testing.T, url string, clients, each int) {
 				b, _ := io.ReadAll(res.Body)
 				_ = res.Body.Close()
 				if res.StatusCode != 200 || string(b) != "origin" {
-					t.Errorf("%d %q", res.StatusCode, b)
+					t.Errorf("got %d %q", res.StatusCode, b)
 				}
 			}
 		})
@@ -174,9 +174,7 @@ func TestDialAgentUsesOurAddress(t *testing.T) {
 	}
 }
 
-// A physical that speaks TLS, once with a certificate that we know and once with one that we do not.
-
-// A physical that speaks TLS, once with a certificate that we know and once with one that we do not.
+// Connects to a static server over TLS, with a trusted and with an untrusted certificate.
 func TestTLSMember(t *testing.T) {
 	srv := httptest.NewTLSServer(named("secret"))
 	srv.Config.ErrorLog = nil
@@ -229,10 +227,10 @@ func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
 			sent := strings.Repeat("x", size)
 			l.serveH2C(h2cAddr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Header[hop.HeaderLength] != nil {
-					t.Errorf("the origin gets %v", r.Header)
+					t.Errorf("the origin received %v", r.Header)
 				}
 				w.Header().Set("Content-Length", strconv.Itoa(size))
-				w.Header().Set(hop.HeaderLength, "1") // which only agents may say
+				w.Header().Set(hop.HeaderLength, "1") // only agents may send this
 				_, _ = io.WriteString(w, sent)
 				w.Header().Set(http.TrailerPrefix+"X-Sum", "7")
 			}))
@@ -250,7 +248,7 @@ func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
 
 const behindAddr = "10.0.0.2:80"
 
-// overHop runs a front that hands all to another agent, whose origin is at that URL.
+// overHop starts a front that forwards everything to a member agent with its origin at url.
 func (l *lab) overHop(url string) {
 	l.addNode("front", frontAddr)
 	l.addNode("www", behindAddr, "web")
@@ -261,7 +259,7 @@ func (l *lab) overHop(url string) {
 }
 
 func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
-	// Each fills a head that has one field up to the limit, and so much beyond.
+	// Each function pads a message that has one header to the limit plus beyond.
 	for name, fill := range map[string]func(head string, beyond int) string{
 		"fields": func(head string, beyond int) string {
 			return head + strings.Repeat("A: b\n", h1.DefaultFields-1+beyond) + "\n"
@@ -286,9 +284,9 @@ func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
 			}{
 				{"request and response at the limit", frontAddr, clientAddr, fill(get, 0), 200},
 				{"a request beyond it", frontAddr, clientAddr, fill(get, 1), 431},
-				{"a stranger in the accepted network who claims a hop", behindAddr, "10.0.0.99", fill(asHop, 1), 431},
+				{"a forged hop from the accepted network", behindAddr, "10.0.0.99", fill(asHop, 1), 431},
 				{"a client on a node's host", behindAddr, "10.0.0.1", fill(get, 1), 431},
-				{"a hop beyond the room", behindAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
+				{"a hop beyond the extra allowance", behindAddr, "10.0.0.1", fill(asHop, hop.ExtraHeaderBytes+1), 431},
 				{"a response beyond the limit", frontAddr, clientAddr, request("GET", "/?1"), 502},
 			} {
 				if r := l.sendTo(tc.to, tc.from, tc.request); r.StatusCode != tc.status {
@@ -313,7 +311,7 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 			l.agent("n", agentAt(0), &Site{Origins: []*Origin{origin("web", "127.0.0.1:8081")}})
 			l.agent("front", frontAddr, l.toWeb("order n"))
 			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(hop.HeaderCause) != "" {
-				t.Errorf("%d %q, want 502 and %q", got.StatusCode, got.body, want)
+				t.Errorf("got %d %q, want 502 and %q", got.StatusCode, got.body, want)
 			}
 		})
 	}

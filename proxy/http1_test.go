@@ -11,7 +11,7 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// A client that waits is read from into little memory, and one that sends a body, or whose connection is a tunnel, into more.
+// An idle client gets a small read buffer. A request body or a tunnel gets a larger one.
 func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
@@ -19,7 +19,7 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	c.Init(near)
 	defer near.Close()
 	x := &exchange{}
-	x.site, x.body.isEmpty = &site{}, true // nobody wants the body
+	x.site, x.body.isEmpty = &site{}, true // the body is discarded
 	f := &x.h1
 	f.begin(c, x)
 	head := "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -39,11 +39,11 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	}
 	f.end()
 	if !slices.Equal(sizes, []int{2 << 10, socket.DefaultBufferSize}) || c.MinReadBuffer != 0 {
-		t.Errorf("the buffers are of %d bytes, and the next of %d at least", sizes, c.MinReadBuffer)
+		t.Errorf("got buffer sizes %d and MinReadBuffer %d", sizes, c.MinReadBuffer)
 	}
 }
 
-// What is refused by its head is told of once, with as much of its first line as was one.
+// A request with malformed headers produces one outcome, with the valid parts of its request line.
 func TestOutcomesOfMalformedRequests(t *testing.T) {
 	for _, tc := range []struct {
 		what, sent             string
@@ -66,7 +66,7 @@ func TestOutcomesOfMalformedRequests(t *testing.T) {
 				t.Errorf("%s: %d; outcome %d, %q; want %d, %q", tc.what, got.StatusCode, o.Status, o.Reason, tc.status, tc.reason)
 			}
 			if o.Method != tc.method || o.Target != tc.target || l.outcomes() != 1 {
-				t.Errorf("%s: %q %q in %d outcomes, want %q %q in one", tc.what, o.Method, o.Target, l.outcomes(), tc.method, tc.target)
+				t.Errorf("%s: got %q %q in %d outcomes, want %q %q in one", tc.what, o.Method, o.Target, l.outcomes(), tc.method, tc.target)
 			}
 		})
 	}

@@ -58,7 +58,7 @@ func TestBodyReadResumesAfterDeadline(t *testing.T) {
 			}
 			f.setBodyDeadline(time.Unix(1, 0))
 			got = append(got, read(), read())
-			go func() { // another goroutine interrupts, and gives more time
+			go func() { // another goroutine interrupts the read and then extends the deadline
 				time.Sleep(time.Second)
 				f.setBodyDeadline(time.Unix(1, 0))
 			}()
@@ -93,7 +93,7 @@ func TestUnreadBodyIsAbandoned(t *testing.T) {
 		})
 		w, answer := pipeBody(t, st, nil)
 		if got := <-answer; got != "enough" {
-			t.Errorf("answered %q", got)
+			t.Errorf("got response %q", got)
 		}
 		_ = w.Close()
 	}) // the bubble fails if a goroutine is left

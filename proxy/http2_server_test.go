@@ -29,7 +29,7 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// h2 is a client that speaks HTTP/2 in plain text with the stand.
+// h2 returns an h2c client for the stand.
 func (st *stand) h2() *http.Transport {
 	tr := &http.Transport{
 		Protocols: onlyH2C,
@@ -42,18 +42,18 @@ func (st *stand) h2() *http.Transport {
 	return tr
 }
 
-// asExchange has requests over HTTP/2 answered by f, which stands in for the exchange.
+// asExchange makes f handle HTTP/2 requests in place of the exchange.
 func (st *stand) asExchange(f func(f downstream, req *h1.Request)) {
 	st.s.serveStream = func(x *exchange, fr downstream, _ *connInfo) { f(fr, &x.req) }
 }
 
-// asPage has all below /status/ answered by h.
+// asPage makes h serve everything under /status/.
 func (st *stand) asPage(h http.HandlerFunc) {
 	st.site.Status = h
 	st.h.SetSite(&st.site)
 }
 
-// response is a response as a member sends it, with these lines.
+// response returns a member's response with these header lines.
 func response(lines ...string) *h1.Response {
 	var res h1.Response
 	text := strings.Join(lines, "\r\n") + "\r\n\r\n"
@@ -63,7 +63,7 @@ func response(lines ...string) *h1.Response {
 	return &res
 }
 
-// say answers with a text.
+// say responds with text.
 func say(f downstream, text string) {
 	_ = f.writeHeader(response("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
 	_ = f.write([]byte(text))
@@ -121,7 +121,7 @@ func TestHTTP2Response(t *testing.T) {
 			"Date": {"Mon, 01 Jan 2001 00:00:00 GMT"}, "X-A": {"1", "2"}, "Via": {"1.1 member", "1.1 us"},
 		}
 		if diff := cmp.Diff(want, res.Header); diff != "" || res.StatusCode != 203 || body != "<html>more" {
-			t.Errorf("answered %d, %q, fields (-want +got):\n%s", res.StatusCode, body, diff)
+			t.Errorf("got %d, %q, headers (-want +got):\n%s", res.StatusCode, body, diff)
 		}
 		if diff := cmp.Diff(http.Header{"X-Sum": {"1"}, "X-Unannounced": {"2"}}, res.Trailer); diff != "" {
 			t.Errorf("trailers (-want +got):\n%s", diff)
@@ -154,7 +154,7 @@ func TestHTTP2ResponseLengths(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			body, _ := io.ReadAll(res.Body) // net/http's client takes the length of a 304 for that of a body
+			body, _ := io.ReadAll(res.Body) // net/http's client expects a body if a 304 has a length
 			_ = res.Body.Close()
 			if res.Header.Get("Content-Length") != "5" || string(body) != c.body {
 				t.Errorf("%s %s: length %q, body %q", c.method, c.path, res.Header.Get("Content-Length"), body)
@@ -180,7 +180,7 @@ func TestAbortIsSeenByTheClient(t *testing.T) {
 			t.Errorf("read %q, %v", b, err)
 		}
 		if st.s.Stats().Panics != 0 {
-			t.Error("an abort counts as a mistake of ours")
+			t.Error("an abort was counted as a panic")
 		}
 	})
 }
@@ -190,7 +190,7 @@ func TestWatchReportsDisconnect(t *testing.T) {
 		gone, over := make(chan struct{}), make(chan struct{})
 		st.asExchange(func(f downstream, _ *h1.Request) {
 			defer close(over)
-			stop := f.watchDisconnect(func() { t.Error("gone is called after stop") })
+			stop := f.watchDisconnect(func() { t.Error("the disconnect callback ran after stop") })
 			stop()
 			stop()
 			stop = f.watchDisconnect(func() { close(gone) })
@@ -216,8 +216,8 @@ func TestSlowReaderIsCutOff(t *testing.T) {
 		name string
 		read func(c net.Conn)
 	}{
-		{"that gives no window", func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }},
-		{"that reads nothing from its connection", func(net.Conn) {}},
+		{"no flow-control window", func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }},
+		{"does not read its connection", func(net.Conn) {}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
@@ -249,7 +249,7 @@ func TestExchangeThatPanicsIsLogged(t *testing.T) {
 		st.asExchange(func(downstream, *h1.Request) { panic("oops") })
 		if res, err := st.h2().RoundTrip(newRequest(t, "GET", "/", nil)); err == nil {
 			_ = res.Body.Close()
-			t.Error("it was answered")
+			t.Error("got a response, want an error")
 		}
 		synctest.Wait()
 		if n := st.s.Stats().Panics; n != 1 || !strings.Contains(st.log.String(), "oops") {
@@ -290,7 +290,7 @@ func TestShutdownOfHTTP2(t *testing.T) {
 		}
 		close(finish)
 		if got := <-answer; got != "done" {
-			t.Errorf("answered %q", got)
+			t.Errorf("got response %q, want done", got)
 		}
 		if err := <-ended; err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -308,7 +308,7 @@ func TestLeavingSendsGoAway(t *testing.T) {
 		get := func() {
 			t.Helper()
 			if _, body := st.do(tr, newRequest(t, "GET", "/", nil)); body != "hello" {
-				t.Errorf("answered %q", body)
+				t.Errorf("got response %q, want hello", body)
 			}
 		}
 		conns := func() uint64 { return st.s.Stats().Accepted }
@@ -357,7 +357,7 @@ func TestHTTP2ProtocolErrorsAreCounted(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
-		c.frames(http2Hello, frame(rstFrame, 0, 1, cancelCode)) // of a stream that was not opened
+		c.frames(http2Hello, frame(rstFrame, 0, 1, cancelCode)) // resets a stream that was never opened
 		time.Sleep(2 * time.Second)
 		if got := st.s.Stats(); got.BadHTTP2 == 0 || got.Open != 0 {
 			t.Errorf("stats: %+v", got)
@@ -371,7 +371,7 @@ func TestRapidReset(t *testing.T) {
 		var running, most atomic.Int64
 		st.asExchange(func(downstream, *h1.Request) {
 			most.Store(max(most.Load(), running.Add(1)))
-			<-release // whatever becomes of the stream
+			<-release // even if the stream is reset
 			running.Add(-1)
 		})
 		c := st.dial(clientAddr, "")
@@ -397,7 +397,7 @@ func TestRapidReset(t *testing.T) {
 
 func TestContinuationFlood(t *testing.T) {
 	inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
-		st.asExchange(func(downstream, *h1.Request) { t.Error("it counts as a request") })
+		st.asExchange(func(downstream, *h1.Request) { t.Error("the flood was handled as a request") })
 		c := st.dial(clientAddr, "")
 		go func() { _, _ = io.Copy(io.Discard, c) }()
 		c.frames(http2Hello, frame(headersFrame, 0, 1, getHeaders))
@@ -407,12 +407,13 @@ func TestContinuationFlood(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if sent > 1<<20 || st.s.Stats().Open != 0 {
-			t.Errorf("%d bytes are taken; %d connections are open", sent, st.s.Stats().Open)
+			t.Errorf("the server accepted %d bytes; %d connections are open", sent, st.s.Stats().Open)
 		}
 	})
 }
 
-// Of RFC 9113: types, flags, a code, and the fields of a GET of / for example.com without the dynamic table.
+// Frame types, flags and an error code from RFC 9113, and the header block of GET / for example.com
+// without the dynamic table.
 const (
 	headersFrame, rstFrame, goAwayFrame, continuationFrame = 1, 3, 7, 9
 
@@ -423,14 +424,14 @@ const (
 	http2Hello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 )
 
-// frame is a frame of HTTP/2.
+// frame encodes an HTTP/2 frame.
 func frame(kind, flags byte, stream uint32, payload string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
 	b = binary.BigEndian.AppendUint32(append(b, flags), stream)
 	return string(b) + payload
 }
 
-// frames sends these. It returns false if the server takes them no more.
+// frames sends frames. It returns false if the server no longer accepts them.
 func (c *client) frames(frames ...string) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(5 * time.Second))
 	_, err := io.WriteString(c.Conn, strings.Join(frames, ""))
@@ -465,7 +466,7 @@ func TestHTTP2RequestConvertsToHTTP1(t *testing.T) {
 			r.Header = http.Header{"X-A": {"1", "2"}, "User-Agent": {"ua"}}
 			return r
 		}, []string{"GET /a%20b;c/?x=1&y HTTP/1.1", "Host: example.com", "X-A: 1", "X-A: 2", "User-Agent: ua"}},
-		{"crumbs of a cookie are joined", func(t *testing.T) *http.Request {
+		{"split cookies are joined", func(t *testing.T) *http.Request {
 			r := newRequest(t, "GET", "/", nil)
 			r.Header = http.Header{"Cookie": {"a=1; b=2", "c=3"}, "User-Agent": {"ua"}}
 			return r
@@ -508,14 +509,14 @@ func TestHTTP2RequestConvertsToHTTP1(t *testing.T) {
 
 func TestHTTP2Expect(t *testing.T) {
 	for _, tc := range []struct {
-		what, first string // that the member says
+		what, first string // first is the member's first response
 		status      int
 		unsent      int
 		took        time.Duration
 	}{
 		{"the member asks for the body", "HTTP/1.1 100 Continue\r\n\r\n", 200, 0, 0},
-		{"it refuses, and none is sent", "HTTP/1.1 413 No\r\nContent-Length: 0\r\n\r\n", 413, 5, 0},
-		{"it says nothing, and we ask", "", 200, 0, expectContinueTimeout},
+		{"the member rejects the body", "HTTP/1.1 413 No\r\nContent-Length: 0\r\n\r\n", 413, 5, 0},
+		{"the member is silent, so the proxy sends 100", "", 200, 0, expectContinueTimeout},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.rawMember(ownAddr, func(_ int, c net.Conn, r *bufio.Reader) {
@@ -549,7 +550,7 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 		fetch(tr, newRequest(t, "GET", "/", nil))
 		h := l.handler["front"]
 		h.SetSite(&Site{Origins: h.site.Load().Origins, Total: 3 * time.Second, KeepAlive: 5 * time.Second})
-		res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil)) // of which nothing is read
+		res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil)) // the body is never read
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -559,7 +560,7 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 			t.Errorf("%q after %v, with %d connections", o.Reason, o.Took, l.net.dialled(frontAddr))
 		}
 		if fetch(tr, newRequest(t, "GET", "/", nil)); l.net.dialled(frontAddr) != 2 {
-			t.Error("the idle connection has stayed")
+			t.Error("the idle connection stayed open")
 		}
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"backhand/proxy"
 )
 
-// Outcomes that a rule allows. A malformed request may be answered before its stream is reset (RFC 9113, section 8.1.1),
-// and an error of a stream may be made one of the connection (section 5.4.2).
+// Outcomes that the RFC allows. A malformed request may get a response before its stream is reset
+// (RFC 9113, section 8.1.1), and a stream error may be treated as a connection error (section
+// 5.4.2).
 var (
 	connProtocol    = []string{"GOAWAY PROTOCOL_ERROR", "closed"}
 	connFrameSize   = []string{"GOAWAY FRAME_SIZE_ERROR", "closed"}
@@ -27,7 +28,7 @@ var (
 	answered = []string{"200"}
 )
 
-// specCases are all, by section.
+// specCases returns all cases, ordered by section.
 func specCases() []specCase {
 	var all []specCase
 	for _, list := range [][]specCase{
@@ -44,10 +45,10 @@ func specStart() []specCase {
 		{name: "3.4 an invalid preface", want: []string{"HTTP/1.1", "closed"}, send: func(c *specConn) {
 			_, _ = io.WriteString(c.nc, "INVALID CONNECTION PREFACE\r\n\r\n")
 		}},
-		{name: "3.4 a preface that ends otherwise", want: []string{"HTTP/1.1", "closed"}, send: func(c *specConn) {
+		{name: "3.4 a preface with a wrong ending", want: []string{"HTTP/1.1", "closed"}, send: func(c *specConn) {
 			_, _ = io.WriteString(c.nc, "PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n")
 		}},
-		{name: "3.4 a preface without SETTINGS behind it", want: connProtocol, send: func(c *specConn) {
+		{name: "3.4 a preface not followed by SETTINGS", want: connProtocol, send: func(c *specConn) {
 			_, _ = io.WriteString(c.nc, http2.ClientPreface)
 			c.headers(1, true, specGet()...)
 		}},
@@ -90,10 +91,10 @@ func specFrames() []specCase {
 			c.h2().headers(1, true, specGet("x", strings.Repeat("x", 16<<10))...)
 		}},
 		{name: "4.2 PING of 6 octets", want: connFrameSize, send: func(c *specConn) { c.h2().raw(http2.FramePing, 0, 0, "123456") }},
-		{name: "5.4.1 behind GOAWAY the connection is closed", want: []string{"closed"}, send: func(c *specConn) {
+		{name: "5.4.1 the connection is closed after GOAWAY", want: []string{"closed"}, send: func(c *specConn) {
 			c.h2().raw(http2.FramePing, 0, 0, "123456")
 			if got := c.outcome(); got != "GOAWAY FRAME_SIZE_ERROR" {
-				c.Errorf("first there comes %s", got)
+				c.Errorf("unexpected first outcome %s", got)
 			}
 		}},
 	}
@@ -111,16 +112,16 @@ func specHeaderBlocks() []specCase {
 		}
 	}
 	return []specCase{
-		{name: "4.3 an index that there is not", want: connCompression, send: broken("\xff\x80\x01")},
+		{name: "4.3 an index out of range", want: connCompression, send: broken("\xff\x80\x01")},
 		{name: "4.3 index 0", want: connCompression, send: broken("\x80")},
-		{name: "4.3 a field that ends in the middle", want: connCompression, send: broken("\x00\x05ab")},
+		{name: "4.3 a header that ends in the middle", want: connCompression, send: broken("\x00\x05ab")},
 		{name: "4.3 an integer without end", want: connCompression, send: broken("\x00\x7f\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")},
 		{name: "4.3 Huffman coding with EOS in it", want: connCompression, send: broken("\x00\x01x\x84\xff\xff\xff\xff")},
 		{name: "4.3 Huffman coding padded with zeros", want: connCompression, send: broken("\x00\x01x\x81\x00")},
 		{name: "4.3 a table size above the limit", want: connCompression, send: func(c *specConn) {
 			c.h2().block(1, true, true, "\x3f\xe1\xff\x03"+literals(specGet()...))
 		}},
-		{name: "4.3 a table size behind a field", want: connCompression, send: broken("\x3e")},
+		{name: "4.3 a table size after a header", want: connCompression, send: broken("\x3e")},
 		{name: "4.3 PRIORITY within a block", want: connProtocol, send: between(func(c *specConn) { c.raw(http2.FramePriority, 0, 1, "\x00\x00\x00\x00\x01") })},
 		{name: "4.3 HEADERS of another stream within a block", want: connProtocol, send: between(func(c *specConn) { c.headers(3, true, specGet()...) })},
 		{name: "5.5 an unknown frame within a block", want: connProtocol, send: between(func(c *specConn) { c.raw(0x16, 0, 0, "what?") })},
@@ -132,11 +133,11 @@ func specHeaderBlocks() []specCase {
 			}
 		})},
 		{name: "6.10 CONTINUATION on stream 0", want: connProtocol, send: between(func(c *specConn) { _ = c.WriteContinuation(0, true, nil) })},
-		{name: "6.10 CONTINUATION behind the end of a block", want: connProtocol, send: func(c *specConn) {
+		{name: "6.10 CONTINUATION after the end of a block", want: connProtocol, send: func(c *specConn) {
 			c.h2().headers(1, false, specPost()...)
 			_ = c.WriteContinuation(1, true, []byte(literals("x", "y")))
 		}},
-		{name: "6.10 CONTINUATION behind DATA", want: connProtocol, send: func(c *specConn) {
+		{name: "6.10 CONTINUATION after DATA", want: connProtocol, send: func(c *specConn) {
 			c.h2().headers(1, false, specPost()...)
 			_ = c.WriteData(1, false, []byte("x"))
 			_ = c.WriteContinuation(1, true, []byte(literals("x", "y")))
@@ -247,7 +248,7 @@ func specSettings() []specCase {
 		{name: "6.5.2 INITIAL_WINDOW_SIZE of 2^31", want: connFlow, send: setting(http2.SettingInitialWindowSize, 1<<31)},
 		{name: "6.5.2 MAX_FRAME_SIZE of 16383", want: connProtocol, send: setting(http2.SettingMaxFrameSize, 16383)},
 		{name: "6.5.2 MAX_FRAME_SIZE of 2^24", want: connProtocol, send: setting(http2.SettingMaxFrameSize, 1<<24)},
-		{name: "6.5.2 a setting that there is not", want: alive, send: setting(0xff, 1)},
+		{name: "6.5.2 an unknown setting", want: alive, send: setting(0xff, 1)},
 		{name: "6.5.2 the same setting twice", want: alive, send: func(c *specConn) {
 			s := http2.Setting{ID: http2.SettingInitialWindowSize, Val: 100}
 			_ = c.h2().WriteSettings(s, s)
@@ -275,10 +276,10 @@ func specOthers() []specCase {
 			c.raw(http2.FramePushPromise, 4, 1, "\x00\x00\x00\x02"+literals(specGet()...))
 		}},
 		{name: "6.7 PING", want: alive, send: func(c *specConn) { c.h2().probe() }},
-		{name: "6.7 PING ACK that nobody asked for", want: alive, send: func(c *specConn) { _ = c.h2().WritePing(true, [8]byte{9}); c.probe() }},
+		{name: "6.7 an unsolicited PING ACK", want: alive, send: func(c *specConn) { _ = c.h2().WritePing(true, [8]byte{9}); c.probe() }},
 		{name: "6.7 PING on a stream", want: connProtocol, send: func(c *specConn) { c.h2().raw(http2.FramePing, 0, 1, "12345678") }},
 		{name: "6.8 GOAWAY on a stream", want: connProtocol, send: func(c *specConn) { c.h2().raw(http2.FrameGoAway, 0, 1, "\x00\x00\x00\x00\x00\x00\x00\x00") }},
-		{name: "6.8 what was asked before GOAWAY is answered", want: answered, send: func(c *specConn) {
+		{name: "6.8 a request sent before GOAWAY is answered", want: answered, send: func(c *specConn) {
 			c.h2().headers(1, true, specGet()...)
 			_ = c.WriteGoAway(0, http2.ErrCodeNo, nil)
 		}},
@@ -371,7 +372,7 @@ func specMessages() []specCase {
 			c.h2().headers(1, false, specPost("content-length", "4", "content-length", "5")...)
 			_ = c.WriteData(1, true, []byte("test"))
 		}},
-		{name: "8.1.1 a length that is no number", want: malformed, send: func(c *specConn) {
+		{name: "8.1.1 a length that is not a number", want: malformed, send: func(c *specConn) {
 			c.h2().headers(1, false, specPost("content-length", "+4")...)
 			_ = c.WriteData(1, true, []byte("test"))
 		}},
@@ -384,7 +385,7 @@ func specMessages() []specCase {
 	}
 }
 
-// alsoSaying is a request with more fields.
+// alsoSaying sends a request with extra headers.
 func alsoSaying(more ...string) func(c *specConn) {
 	return func(c *specConn) { c.h2().headers(1, true, specGet(more...)...) }
 }
@@ -406,7 +407,7 @@ func specFields() []specCase {
 		{name: "8.2.2 Upgrade", want: malformed, send: alsoSaying("upgrade", "h2c")},
 		{name: "8.2.2 TE: trailers", want: answered, send: alsoSaying("te", "trailers")},
 		{name: "8.2.2 TE with another value", want: malformed, send: alsoSaying("te", "trailers, deflate")},
-		{name: "8.2.3 crumbs of Cookie", want: answered, send: alsoSaying("cookie", "a=1", "cookie", "b=2")},
+		{name: "8.2.3 split Cookie headers", want: answered, send: alsoSaying("cookie", "a=1", "cookie", "b=2")},
 	}
 }
 
@@ -421,7 +422,7 @@ func specPseudo() []specCase {
 		{name: "8.3 the pseudo-field of responses", want: malformed, send: func(c *specConn) {
 			c.h2().headers(1, true, append([]string{":status", "200"}, specGet()...)...)
 		}},
-		{name: "8.3 a pseudo-field behind a field", want: malformed, send: only(":method", "GET", ":scheme", "http", "x", "y", ":path", "/", ":authority", "a")},
+		{name: "8.3 a pseudo-field after a field", want: malformed, send: only(":method", "GET", ":scheme", "http", "x", "y", ":path", "/", ":authority", "a")},
 		{name: "8.3.1 an empty path", want: malformed, send: only(":method", "GET", ":scheme", "http", ":path", "", ":authority", "a")},
 		{name: "8.3.1 no method", want: malformed, send: only(":scheme", "http", ":path", "/", ":authority", "a")},
 		{name: "8.3.1 no scheme", want: malformed, send: only(":method", "GET", ":path", "/", ":authority", "a")},
@@ -433,7 +434,7 @@ func specPseudo() []specCase {
 		{name: "8.3.1 a path without slash", want: malformed, send: only(":method", "GET", ":scheme", "http", ":path", "x", ":authority", "a")},
 		{name: "8.3.1 an absolute URI as path", want: malformed, send: only(":method", "GET", ":scheme", "http", ":path", "http://b/", ":authority", "a")},
 		{name: "8.3.1 a path with a space", want: malformed, send: only(":method", "GET", ":scheme", "http", ":path", "/a b", ":authority", "a")},
-		{name: "8.3.1 a method that is no token", want: malformed, send: only(":method", "G T", ":scheme", "http", ":path", "/", ":authority", "a")},
+		{name: "8.3.1 a method that is not a token", want: malformed, send: only(":method", "G T", ":scheme", "http", ":path", "/", ":authority", "a")},
 		{name: "8.3.1 Host that differs from the authority", want: malformed, send: alsoSaying("host", "other.example")},
 		{name: "8.3.1 the same Host", want: answered, send: alsoSaying("host", "example.com")},
 		{name: "8.3.1 Host and no authority", want: answered, send: only(":method", "GET", ":scheme", "http", ":path", "/", "host", "a")},

@@ -21,18 +21,18 @@ import (
 	"backhand/proxy"
 )
 
-// What a front must make of HTTP/2 as clients should not send it, by the sections of RFC 9113, over real sockets. The
-// cases are those of h2spec that matter for a front, and some of our own.
+// Tests of invalid HTTP/2 from clients, by section of RFC 9113, over real sockets. They include the
+// h2spec cases that matter for a proxy.
 
-// specCase is one of them.
+// specCase is one protocol test case.
 type specCase struct {
-	name string // with the section in front
+	name string // begins with the section number
 	send func(c *specConn)
 	// want are the outcomes that the RFC allows; see specConn.outcome.
 	want []string
 }
 
-// specConn is a connection of a client, which says frames as they are.
+// specConn is a client connection that sends raw frames.
 type specConn struct {
 	*http2.Framer
 	testing.TB
@@ -53,7 +53,8 @@ func TestHTTP2Spec(t *testing.T) {
 		_, _ = io.WriteString(w, "hello")
 	})
 	front := oneAgent(t, serverAt(t, server), proxy.ServerConfig{})
-	// Of what the others have sent some may still be on its way to the member when the next case counts.
+	// Header cases use a separate front, because requests of other cases may reach the member late
+	// and be counted.
 	frontOfHeads := oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		heads.Add(1)
 		server(w, r)
@@ -68,16 +69,16 @@ func TestHTTP2Spec(t *testing.T) {
 			tc.send(c)
 			got := c.outcome()
 			if !slices.Contains(tc.want, got) {
-				t.Errorf("it ends with %q, want one of %q", got, tc.want)
+				t.Errorf("got outcome %q, want one of %q", got, tc.want)
 			}
 			if n := heads.Load() - before; got != "200" && n > 0 {
-				t.Errorf("what is refused with %q reached the member, %d times", got, n)
+				t.Errorf("a request rejected with %q reached the member %d times", got, n)
 			}
 		})
 	}
 }
 
-// aboutHeads are the sections whose mistakes are in what comes first, so that the member must not be asked.
+// aboutHeads matches the sections on request headers, whose errors must never reach the member.
 var aboutHeads = regexp.MustCompile(`^(4\.3|8\.2|8\.3|8\.5)`)
 
 func dialSpec(t *testing.T, front string) *specConn {
@@ -93,8 +94,9 @@ func dialSpec(t *testing.T, front string) *specConn {
 	return c
 }
 
-// outcome reads frames until one tells what became of what was sent: "GOAWAY CODE", "RST CODE", the status of a response
-// whose stream has ended, "alive" for the answer to probe, "closed", or "HTTP/1.1" for an answer in that.
+// outcome reads frames until it knows the result: "GOAWAY CODE", "RST CODE", the status of a
+// complete response, "alive" for the reply to probe, "closed", or "HTTP/1.1" for an HTTP/1.1
+// response.
 func (c *specConn) outcome() string {
 	status := ""
 	for {
@@ -110,7 +112,7 @@ func (c *specConn) outcome() string {
 		}
 		switch f := f.(type) {
 		case *http2.GoAwayFrame:
-			if f.ErrCode != http2.ErrCodeNo { // else the streams go on
+			if f.ErrCode != http2.ErrCodeNo { // after a graceful GOAWAY, streams continue
 				return "GOAWAY " + f.ErrCode.String()
 			}
 		case *http2.RSTStreamFrame:
@@ -130,21 +132,21 @@ func (c *specConn) outcome() string {
 	}
 }
 
-// h2 begins a connection.
+// h2 starts an HTTP/2 connection.
 func (c *specConn) h2() *specConn {
 	_, _ = io.WriteString(c.nc, http2.ClientPreface)
 	_ = c.WriteSettings()
 	return c
 }
 
-// probe asks whether the connection lives.
+// probe sends a PING.
 func (c *specConn) probe() { _ = c.WritePing(false, [8]byte{1}) }
 
 func (c *specConn) raw(kind http2.FrameType, flags http2.Flags, stream uint32, payload string) {
 	_ = c.WriteRawFrame(kind, flags, stream, []byte(payload))
 }
 
-// headers begins a stream with these fields: names and values by turns.
+// headers opens a stream with these headers, given as alternating names and values.
 func (c *specConn) headers(stream uint32, end bool, fields ...string) {
 	c.block(stream, end, true, literals(fields...))
 }
@@ -156,11 +158,12 @@ func (c *specConn) block(stream uint32, end, endHeaders bool, block string) {
 // wait reads until the response to a stream has ended.
 func (c *specConn) wait() {
 	if got := c.outcome(); got != "200" {
-		c.Fatalf("before the case, there came %q", got)
+		c.Fatalf("unexpected outcome %q during setup", got)
 	}
 }
 
-// literals are fields without indexing (RFC 7541, section 6.2.2), so that the blocks need no state.
+// literals encodes headers without indexing (RFC 7541, section 6.2.2), so that blocks need no
+// state.
 func literals(fields ...string) string {
 	var b strings.Builder
 	for i := 0; i < len(fields); i += 2 {
@@ -182,7 +185,7 @@ func literals(fields ...string) string {
 	return b.String()
 }
 
-// specGet is a whole request, with more fields.
+// specGet returns the headers of a valid GET, followed by more.
 func specGet(more ...string) []string {
 	return append([]string{":method", "GET", ":scheme", "http", ":path", "/", ":authority", "example.com"}, more...)
 }
@@ -191,13 +194,13 @@ func specPost(more ...string) []string {
 	return append([]string{":method", "POST", ":scheme", "http", ":path", "/", ":authority", "example.com"}, more...)
 }
 
-// specWait is a request to which there is no answer.
+// specWait returns the headers of a request that the member never answers.
 func specWait() []string {
 	return []string{":method", "GET", ":scheme", "http", ":path", "/wait", ":authority", "example.com"}
 }
 
-// h2spec, which others have written, checks the whole of RFC 9113. It is among the tools of contrib/tools, and may have to
-// be downloaded.
+// h2spec is a third-party conformance suite. It is listed in contrib/tools and may have to be
+// downloaded.
 func TestH2spec(t *testing.T) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		t.Skip("h2spec may have to be downloaded and built: set BACKHAND_TEST=all")
@@ -214,20 +217,21 @@ func TestH2spec(t *testing.T) {
 		known []string // cases that fail
 	}{
 		{"TLS", proxy.ServerConfig{TLS: serverTLS}, []string{"--tls", "--insecure"}, nil},
-		// What is no preface is HTTP/1 at that port, and answered 400 before the connection is closed.
+		// On this port, an invalid preface is parsed as HTTP/1 and gets a 400 before the connection
+		// closes.
 		{"plain text", proxy.ServerConfig{}, nil, []string{"Sends invalid connection preface"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			host, port, _ := net.SplitHostPort(oneAgent(t, server, tc.cfg))
 			failed, said := h2spec(t, append(tc.args, "-h", host, "-p", port, "--strict", "--timeout", "5")...)
 			if d := cmp.Diff(tc.known, failed); d != "" {
-				t.Errorf("what fails is not what is known to (-known +failed):\n%s\n%s", d, said)
+				t.Errorf("failing cases (-known +failed):\n%s\n%s", d, said)
 			}
 		})
 	}
 }
 
-// h2spec runs it, and returns the cases that fail, and what it says of them.
+// h2spec runs h2spec and returns the failed cases and its report on them.
 func h2spec(t *testing.T, args ...string) (failed []string, said string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

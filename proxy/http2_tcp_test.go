@@ -22,14 +22,16 @@ import (
 	"backhand/proxy"
 )
 
-// summing answers with the query and the hash of the body, and with the trailer X-Sum if there is one.
+// summing answers with the query and the hash of the body, and with the trailer X-Sum if there is
+// one.
 func summing(w http.ResponseWriter, r *http.Request) {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, r.Body)
 	fmt.Fprintf(w, "%s %x%s", r.URL.RawQuery, sum.Sum(nil), r.Trailer.Get("X-Sum"))
 }
 
-// The member reads nothing of the upload until half of the small requests, which have bodies too, are answered.
+// The member reads nothing of the upload until half of the small requests, which have bodies too,
+// are answered.
 func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	begun, goOn := make(chan struct{}), make(chan struct{})
 	serverTLS, clientTLS := testTLS(t)
@@ -53,7 +55,7 @@ func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if got, err := io.ReadAll(res.Body); string(got) != fmt.Sprintf("%s %x", query, sha256.Sum256(body)) || res.ProtoMajor != 2 {
-			t.Errorf("%s is answered %q in %s, %v", query, got, res.Proto, err)
+			t.Errorf("%s got %q in %s, %v", query, got, res.Proto, err)
 		}
 	}
 	data := make([]byte, 10<<20)
@@ -72,7 +74,7 @@ func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	upload.Wait()
 }
 
-// onStream reads the next frame that is on a stream, in words.
+// onStream reads the next stream frame and describes it.
 func (c *specConn) onStream() string {
 	for {
 		f, err := c.ReadFrame()
@@ -129,12 +131,12 @@ func TestWebSocketOverHTTP2(t *testing.T) {
 			wants := func(want string) {
 				t.Helper()
 				if got := c.onStream(); got != want {
-					t.Fatalf("there came %q, want %q", got, want)
+					t.Fatalf("got %q, want %q", got, want)
 				}
 			}
 			for _, id := range []uint32{1, 3} {
 				open(id, "/")
-				_ = c.WriteData(id, false, []byte("\x81\x82\x00\x00\x00\x00hi")) // which is held back until the member has switched
+				_ = c.WriteData(id, false, []byte("\x81\x82\x00\x00\x00\x00hi")) // held back until the member has switched protocols
 				wants("200 sec-websocket-protocol")
 				wants("\x81\x02hi, ends: false")
 			}
@@ -146,7 +148,7 @@ func TestWebSocketOverHTTP2(t *testing.T) {
 			for i, tc := range [][2]string{{"/page", "502"}, {"/other-key", "502"}, {"/closed", "403"}} {
 				open(uint32(5+2*i), tc[0])
 				if got := c.outcome(); got != tc[1] {
-					t.Errorf("%s is answered %s", tc[0], got)
+					t.Errorf("%s got %s", tc[0], got)
 				}
 				wants("RST NO_ERROR")
 			}
@@ -184,7 +186,8 @@ func TestConnAuthFallsBackToHTTP1(t *testing.T) {
 	}
 }
 
-// pythonClient uploads with trailers on three streams, with small windows and no table. Its library objects to any frame out of place.
+// pythonClient uploads with trailers on three streams, with small windows and no dynamic table. Its
+// library rejects any unexpected frame.
 const pythonClient = `
 import hashlib, socket, sys, h2.connection, h2.events
 host, port = sys.argv[1].split(":")

@@ -20,7 +20,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// onLoopback is a front over real sockets, with one physical behind it.
+// onLoopback is a front with one static server, over real sockets.
 type onLoopback struct {
 	h    *Handler
 	srv  *Server
@@ -100,7 +100,7 @@ func (o *onLoopback) outcome(t *testing.T) *Outcome {
 
 const large = 50 << 20
 
-// sendsLarge answers every request by 50 MiB, with a length or in chunks.
+// sendsLarge responds to every request with 50 MiB, with a length or chunked.
 func sendsLarge(chunked bool) func(net.Conn) {
 	part := strings.Repeat("x", 64<<10)
 	return func(c net.Conn) {
@@ -127,8 +127,8 @@ func sendsLarge(chunked bool) func(net.Conn) {
 	}
 }
 
-// A client that reads nothing is cut off after ClientIdle, whether its body goes through our memory or the kernel's; the
-// member's connection is closed with it, and nobody is charged.
+// A client that reads nothing is disconnected after ClientIdle, whether the body is copied or
+// spliced. The member connection is closed too, and no member failure is counted.
 func TestClientThatReadsNothing(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
@@ -155,7 +155,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 	}
 }
 
-// A client that is slow, but takes 64 KiB within ClientIdle, gets all of a body, on both ways.
+// A slow client that reads 64 KiB within each ClientIdle gets the whole body, copied or spliced.
 func TestClientThatReadsSlowly(t *testing.T) {
 	hosts.Long(t)
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
@@ -170,7 +170,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 				t.Fatal(err)
 			}
 			total := int64(0)
-			tick := time.NewTicker(25 * time.Millisecond) // 512 KiB a second: 200 KiB within ClientIdle
+			tick := time.NewTicker(25 * time.Millisecond) // 512 KiB per second, or 200 KiB per ClientIdle
 			defer tick.Stop()
 			for range 60 {
 				<-tick.C
@@ -190,7 +190,6 @@ func TestClientThatReadsSlowly(t *testing.T) {
 	}
 }
 
-// The total time-out holds for a client that reads slowly, too.
 func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
@@ -206,7 +205,7 @@ func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	}
 }
 
-// answersSmall answers each request by 2 bytes, at the price of no allocation.
+// answersSmall responds to each request with 2 bytes, without allocating.
 func answersSmall(c net.Conn) {
 	buf := make([]byte, 64<<10)
 	answer := []byte("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
@@ -221,7 +220,7 @@ func answersSmall(c net.Conn) {
 	}
 }
 
-// Requests that come all at once are answered one after the other, in their order.
+// Pipelined requests are answered in order.
 func TestPipelineOfAThousand(t *testing.T) {
 	o := newOnLoopback(t, &Site{}, func(c net.Conn) {
 		r := bufio.NewReader(c)
@@ -264,12 +263,12 @@ func TestPipelineOfAThousand(t *testing.T) {
 			want += fmt.Sprintf("%05d", i)
 		}
 		if err != nil || string(body) != want {
-			t.Fatalf("request %d is answered by %q, %v", i, body, err)
+			t.Fatalf("request %d got %q, %v", i, body, err)
 		}
 	}
 }
 
-// A connection may be used for as long as its client likes: it costs no more then than at the beginning.
+// A connection's memory use does not grow with the number of requests.
 func TestManyRequestsOnOneConnection(t *testing.T) {
 	hosts.Long(t)
 	requests := 100_000
@@ -284,7 +283,7 @@ func TestManyRequestsOnOneConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	// In bursts of 20, so that it does not take long.
+	// Pipeline 20 requests at a time to keep the test fast.
 	burst := []byte(strings.Repeat("GET / HTTP/1.1\r\nHost: x\r\n\r\n", 20))
 	answers := make([]byte, 64<<10)
 	ask := func(n int) {
@@ -323,20 +322,20 @@ func inUse() int64 {
 	return int64(m.HeapAlloc + m.StackInuse)
 }
 
-// What ends badly gives its buffers back, too: else each such request would cost the next one a new buffer.
+// Failed requests return their buffers to the pool, or each would force a new allocation.
 func TestBuffersAreReleased(t *testing.T) {
 	info, _ := debug.ReadBuildInfo()
 	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return // a sync.Pool forgets things at random
+		return // with -race, sync.Pool drops items at random
 	}
 	long := strings.Repeat("x", 40<<10)
 	chunk := fmt.Sprintf("%x\r\n%s\r\n", len(long), long)
 	for _, tc := range []struct{ what, request string }{
 		{"well", "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"},
 		{"a malformed head", "GET / HTTP/1.1\r\nHost: x\r\nX: " + long + "\r\n\x00\r\n\r\n"},
-		{"a client that goes within its head", "GET / HTTP/1.1\r\nHost: x\r\nX: " + long},
-		{"a client that goes within a short body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\n" + long},
-		{"a client that goes within a long body", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk + chunk},
+		{"a disconnect during the headers", "GET / HTTP/1.1\r\nHost: x\r\nX: " + long},
+		{"a disconnect during a short body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\n" + long},
+		{"a disconnect during a long body", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk + chunk},
 		{"a malformed body", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk + chunk + "zz\r\n"},
 		{"malformed trailers", "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk + "0\r\nA: b\r\nX : y\r\n\r\n"},
 		{"a member that hangs up", "POST /hangup HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 40960\r\n\r\n" + long},
@@ -353,9 +352,9 @@ func TestBuffersAreReleased(t *testing.T) {
 			for range 10 {
 				once()
 			}
-			defer debug.SetGCPercent(debug.SetGCPercent(-1)) // which empties pools
+			defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection would empty the pools
 			each := uint64(math.MaxUint64)
-			for range 4 { // on a busy machine a thread may find the pool of another one's core empty
+			for range 4 { // on a busy machine, a goroutine may move to a processor whose pool is empty
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
 				for range times {
@@ -363,16 +362,16 @@ func TestBuffersAreReleased(t *testing.T) {
 				}
 				runtime.ReadMemStats(&after)
 				each = min(each, (after.TotalAlloc-before.TotalAlloc)/times)
-				if each <= 10<<10 { // 7 KiB are the connections'
+				if each <= 10<<10 { // the connections account for 7 KiB
 					return
 				}
 			}
-			t.Errorf("each takes %d bytes", each)
+			t.Errorf("each request allocates %d bytes", each)
 		})
 	}
 }
 
-// endsBadly answers by the path, in ways that break off.
+// endsBadly fails in the way that the request path selects.
 func endsBadly(long string) func(net.Conn) {
 	scratch := sync.Pool{New: func() any { b := make([]byte, 128<<10); return &b }}
 	part := []byte(long)

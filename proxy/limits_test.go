@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/h1"
 )
 
-// drip sends a text byte by byte, one a second, until the other end has had enough.
+// drip sends one byte per second until the peer closes.
 func drip(c net.Conn, text string) {
 	for i := range len(text) {
 		if _, err := io.WriteString(c, text[i:i+1]); err != nil {
@@ -25,22 +25,22 @@ func drip(c net.Conn, text string) {
 	}
 }
 
-// Who sends a head byte by byte has ClientHead for it, from its first byte, and not a second more.
+// A client has exactly ClientHead from its first byte to send its headers.
 func TestSlowRequestHeaders(t *testing.T) {
 	long := "GET /" + strings.Repeat("x", 1000) + " HTTP/1.1\r\nHost: x\r\n\r\n"
 	for _, tc := range []struct {
 		what, first, slow string
 		answer            string
-		took              time.Duration // until the connection ends, or says so
+		took              time.Duration // until the connection closes or announces it
 	}{
 		{"nothing at all", "", "", "closed", 10 * time.Second},
 		{"a head", "", long, "408 close", 10 * time.Second},
-		{"a head behind a request", anyRequest, long, "408 close", 10 * time.Second},
+		{"headers after a request", anyRequest, long, "408 close", 10 * time.Second},
 		{"a head of which most comes at once", "GET / HTTP/1.1\nHost: x\n", "X: " + long, "408 close", 10 * time.Second},
 		{"an empty line", "", "\r\n", "closed", 10 * time.Second},
 		{"empty lines", "", strings.Repeat("\r\n", 1000), "400 close", 9 * time.Second},
 		{"the preface of HTTP/2", "", "PRI * HTTP/2.0\r\n\r\n", "closed", 10 * time.Second},
-		{"nothing behind a request", anyRequest, "", "closed", time.Minute},
+		{"nothing after a request", anyRequest, "", "closed", time.Minute},
 	} {
 		inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 			c := st.dial(clientAddr, "")
@@ -55,13 +55,13 @@ func TestSlowRequestHeaders(t *testing.T) {
 			_ = c.SetWriteDeadline(time.Time{})
 			go drip(c, tc.slow)
 			if got := c.answer(); got != tc.answer || time.Since(begun) != tc.took {
-				t.Errorf("%s: %q after %v, want %q after %v", tc.what, got, time.Since(begun), tc.answer, tc.took)
+				t.Errorf("%s: got %q after %v, want %q after %v", tc.what, got, time.Since(begun), tc.answer, tc.took)
 			}
 			_, _ = io.Copy(io.Discard, c.r)
 			if late := time.Since(begun) - tc.took; late > lingerIdleTimeout {
-				t.Errorf("%s: closed %v after the answer, though it goes on", tc.what, late)
+				t.Errorf("%s: closed only %v after the response, while the client kept sending", tc.what, late)
 			}
-			time.Sleep(2 * time.Second) // until drip sees it
+			time.Sleep(2 * time.Second) // until drip notices
 			if n := st.s.Stats().Open; n != 0 {
 				t.Errorf("%s: %d connections are open", tc.what, n)
 			}
@@ -69,7 +69,7 @@ func TestSlowRequestHeaders(t *testing.T) {
 	}
 }
 
-// What is too long is refused as soon as that is known, also if the rest never comes.
+// Oversized headers are rejected as soon as the limit is exceeded, even if the rest never arrives.
 func TestHeaderLimits(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
@@ -93,7 +93,8 @@ func TestHeaderLimits(t *testing.T) {
 	}
 }
 
-// MaxBody holds by what is announced and by what comes; a member that is asked sees no complete request.
+// MaxBody applies to both the declared and the actual length. A member never receives an oversized
+// request in full.
 func TestMaxBody(t *testing.T) {
 	const most = 100 << 10
 	chunks := func(n int) string {
@@ -103,8 +104,8 @@ func TestMaxBody(t *testing.T) {
 		what, rest string
 		status     int
 	}{
-		{"as long as may be", fmt.Sprintf("Content-Length: %d\n\n%s", most, strings.Repeat("x", most)), 200},
-		{"chunks, as long as may be", chunks(most) + "0\n\n", 200},
+		{"at the limit", fmt.Sprintf("Content-Length: %d\n\n%s", most, strings.Repeat("x", most)), 200},
+		{"chunked, at the limit", chunks(most) + "0\n\n", 200},
 		{"a byte more", fmt.Sprintf("Content-Length: %d\n\n%s", most+1, strings.Repeat("x", most+1)), 413},
 		{"a byte more in chunks", chunks(most) + "1\nx\n0\n\n", 413},
 		{"chunks without end", chunks(2 * most), 413},
@@ -133,7 +134,7 @@ func TestMaxBody(t *testing.T) {
 	}
 }
 
-// Trailers that trickle in have as long as any other part of a body.
+// Slow trailers have the same timeout as the rest of the body.
 func TestTricklingTrailers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.twoPhysicals(swallows, says(200, "q"), nil)
@@ -160,12 +161,12 @@ func TestTricklingTrailers(t *testing.T) {
 		}
 		_, err = io.ReadAll(res.Body)
 		if o := l.outcome(); err == nil || o.Reason != "broken" || l.liveOf("web", "p").Failed() != 1 {
-			t.Errorf("more trailers than a head may have fields: the client sees %v; %q after %v", err, o.Reason, o.Took)
+			t.Errorf("too many trailers: the client got %v; reason %q after %v", err, o.Reason, o.Took)
 		}
 	})
 }
 
-// Members' heads are bounded like those of clients, and interim ones are counted.
+// Response headers are limited like request headers, and interim responses count toward the limit.
 func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	for what, flood := range map[string]string{
 		"interim responses":          "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n",
@@ -207,7 +208,7 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	}
 }
 
-// reads counts how often it is read from until the end, and how much.
+// reads reads r to the end and returns the byte count, the number of reads and the data.
 func reads(r io.Reader) (n, times int, all []byte) {
 	var b bytes.Buffer
 	buf := make([]byte, 64<<10)
@@ -221,8 +222,8 @@ func reads(r io.Reader) (n, times int, all []byte) {
 	}
 }
 
-// A body in chunks of a byte each does not leave in pieces of a byte each, in neither direction: such pieces would cost
-// us a system call and a packet each, and the attacker nothing.
+// One-byte chunks are coalesced in both directions. Otherwise each would cost the proxy a system
+// call and a packet at no cost to an attacker.
 func TestTinyChunksAreCoalesced(t *testing.T) {
 	const count = 200 << 10
 	tiny := strings.Repeat("1\r\nx\r\n", count) + "0\r\n\r\n"
@@ -254,21 +255,21 @@ func TestTinyChunksAreCoalesced(t *testing.T) {
 		})
 		l.agent("front", frontAddr, l.toWeb())
 		if got := l.send("POST / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n" + strings.ReplaceAll(tiny, "\r\n", "\n")); got.StatusCode != 200 {
-			t.Errorf("answered %d", got.StatusCode)
+			t.Errorf("got %d", got.StatusCode)
 		}
 		if got := <-member; got.n != count || got.times > count/100 {
-			t.Errorf("the member gets %d bytes of %d in %d pieces", got.n, count, got.times)
+			t.Errorf("the member received %d bytes of %d in %d pieces", got.n, count, got.times)
 		}
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 		_, times, all := reads(c)
 		if n := bytes.Count(all, []byte("\r\nx")); n != count || times > count/100 {
-			t.Errorf("the client gets %d bytes of %d in %d pieces", n, count, times)
+			t.Errorf("the client received %d bytes of %d in %d pieces", n, count, times)
 		}
 	})
 }
 
-// HTTP/2: frames that ask for an answer each, of a client that reads none, are not queued without end.
+// Replies to HTTP/2 control frames are not queued without limit for a client that reads nothing.
 func TestHTTP2ControlFrameFloods(t *testing.T) {
 	for what, f := range map[string]string{
 		"PING":          frame(6, 0, 0, "12345678"),
@@ -281,7 +282,7 @@ func TestHTTP2ControlFrameFloods(t *testing.T) {
 			st.asExchange(func(f downstream, _ *h1.Request) { say(f, "hello") })
 			c := st.dial(clientAddr, "") // which reads nothing
 			if !c.frames(http2Hello) {
-				t.Fatal("not taken")
+				t.Fatal("the server rejected the preface")
 			}
 			burst := strings.Repeat(f, 1000)
 			sent := 0
@@ -290,14 +291,14 @@ func TestHTTP2ControlFrameFloods(t *testing.T) {
 			}
 			time.Sleep(5 * time.Minute)
 			if open := st.s.Stats().Open; open != 0 {
-				t.Errorf("%s: %d frames are taken, and the connection is open after 5 minutes", what, sent)
+				t.Errorf("%s: %d frames were accepted, and the connection is open after 5 minutes", what, sent)
 			}
 		})
 	}
 }
 
-// A member that reads nothing of a long request is busy, for as long as it may think about a short one, however impatient we are
-// with clients.
+// A member that does not read a long request gets the full response timeout, however short the
+// client timeouts are.
 func TestMemberThatReadsNothingForAWhile(t *testing.T) {
 	for _, row := range []struct {
 		responseHead time.Duration
@@ -322,7 +323,7 @@ func TestMemberThatReadsNothingForAWhile(t *testing.T) {
 			begun := time.Now()
 			got := l.send(fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", 200<<10, strings.Repeat("x", 200<<10)))
 			if got.StatusCode != row.status || time.Since(begun) != row.took {
-				t.Errorf("with %v for a head: %d after %v, want %d after %v", row.responseHead, got.StatusCode, time.Since(begun), row.status, row.took)
+				t.Errorf("response timeout %v: got %d after %v, want %d after %v", row.responseHead, got.StatusCode, time.Since(begun), row.status, row.took)
 			}
 		})
 	}

@@ -22,7 +22,7 @@ func TestLocalHandlerPanic(t *testing.T) {
 		})
 		tr := st.h2()
 		if res, body := st.do(tr, newRequest(t, "GET", "/status/", nil)); res.StatusCode != 500 || strings.Contains(body, "oops") {
-			t.Errorf("answered %d, %q", res.StatusCode, body)
+			t.Errorf("got %d, %q", res.StatusCode, body)
 		}
 		late = true
 		res, err := tr.RoundTrip(newRequest(t, "GET", "/status/", nil))
@@ -89,13 +89,13 @@ func TestPageOverHTTP1ReadsItsBodyAndIsTheLastRequest(t *testing.T) {
 		} {
 			c := st.dial(clientAddr, "")
 			if got := c.ask(tc[0]); got != "200 status: "+tc[1]+" close" || !c.isClosed() {
-				t.Errorf("%q is answered %q, want %q; closed: %v", tc[0], got, tc[1], c.isClosed())
+				t.Errorf("%q got %q, want %q; closed: %v", tc[0], got, tc[1], c.isClosed())
 			}
 		}
 	})
 }
 
-// A handler makes the same response here, in both versions, as behind net/http's server.
+// A local handler gives the same response as under net/http's server, in both HTTP versions.
 func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 	for what, page := range map[string]http.HandlerFunc{
 		"nothing":    func(http.ResponseWriter, *http.Request) {},
@@ -107,12 +107,12 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 		"a file": func(w http.ResponseWriter, r *http.Request) {
 			http.ServeContent(w, r, "a.css", time.Now(), strings.NewReader(strings.Repeat("x", 9000)))
 		},
-		"what is said too late": func(w http.ResponseWriter, _ *http.Request) {
+		"headers set too late": func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(103)
 			w.WriteHeader(201)
 			w.Header().Set("X-Late", "1")
 		},
-		"less than it says": func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "5"); sayNow(w, "a") },
+		"a body shorter than Content-Length": func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "5"); sayNow(w, "a") },
 		"trailers": func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != "HEAD" {
 				w.Header().Set("Trailer", "X-A")
@@ -131,7 +131,7 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 			l.agent("front", frontAddr, &Site{StatusPath: "/status/", Status: page})
 			ask := func(addr string, protocols *http.Protocols, method, body string) string {
 				tr := l.transport(addr, protocols)
-				tr.ExpectContinueTimeout = time.Hour // which Date would show
+				tr.ExpectContinueTimeout = time.Hour // a timeout would show in Date
 				req := newRequest(t, method, "/status/a%20b?c", strings.NewReader(body))
 				req.Header = http.Header{"X-A": {"1", "2"}}
 				if what == "the request" {
@@ -165,7 +165,7 @@ func TestLocalHandlerMayHijackHTTP1(t *testing.T) {
 				fmt.Fprint(w, err)
 				return
 			}
-			go func() { // beyond the handler's end
+			go func() { // outlives the handler
 				defer c.Close()
 				_, _ = io.CopyN(c, rw, int64(len("early, late")))
 			}()
@@ -175,7 +175,7 @@ func TestLocalHandlerMayHijackHTTP1(t *testing.T) {
 			time.AfterFunc(time.Hour, func() { c.send("late") })
 			if query == "head" {
 				if res, err := http.ReadResponse(c.r, nil); err != nil || res.StatusCode != 101 || res.Header.Get("Upgrade") != "echo" {
-					t.Errorf("%+v, %v", res, err)
+					t.Errorf("got %+v, %v", res, err)
 				}
 			}
 			if got, err := io.ReadAll(c.r); string(got) != "early, late" {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// oneName is a name that has one address at a time.
+// oneName is a DNS name that resolves to one address at a time.
 type oneName struct {
 	addr atomic.Pointer[netip.AddrPort]
 }
@@ -32,7 +32,7 @@ func (n *oneName) Leads(_ string, to netip.Addr) bool { return to == n.addr.Load
 
 const movedAddr = "10.0.0.21:8080"
 
-// A busy connection is not kept when its name has moved; what is under way on it ends well.
+// A busy connection is retired when the DNS address changes. Requests in flight on it complete.
 func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 	for _, scheme := range []string{"http", "h2c"} {
 		t.Run(scheme, func(t *testing.T) {
@@ -72,18 +72,18 @@ func TestBusyConnectionsFollowDNSChanges(t *testing.T) {
 					return last
 				}
 				if got := busy(20); got != "from "+h2cAddr {
-					t.Errorf("before it moves: %q", got)
+					t.Errorf("before the DNS change: got %q", got)
 				}
 				if n := l.net.dialled(h2cAddr); n > 2 {
-					t.Errorf("%d connections, though the name stays where it is", n)
+					t.Errorf("got %d connections without a DNS change", n)
 				}
 				name.move(movedAddr)
 				if busy(2); busy(1) != "from "+movedAddr {
-					t.Errorf("2 s after it has moved: %q", busy(1))
+					t.Errorf("2 s after the DNS change: got %q", busy(1))
 				}
 				close(release)
 				if got := l.read(long, "GET").body; got != "from "+h2cAddr+", to its end" {
-					t.Errorf("what was under way: %q", got)
+					t.Errorf("request in flight: got %q", got)
 				}
 				synctest.Wait()
 				if s := front.pools.Stats(); s[0].Open > 1 {

@@ -80,10 +80,10 @@ func TestFrontReportsReasonOfMember(t *testing.T) {
 					t.Errorf("%s: the member has %d refusals, want %d", tc.name, n, tc.refusals)
 				}
 				if v := res.Header.Get(memberReasonHeader); v != "" {
-					t.Errorf("%s: the client sees the reason %q", tc.name, v)
+					t.Errorf("%s: the client received the reason %q", tc.name, v)
 				}
 				if v := l.sendTo(agentAt(0), clientAddr, tc.request).Header.Get(memberReasonHeader); v != "" {
-					t.Errorf("%s: a client of the member sees the reason %q", tc.name, v)
+					t.Errorf("%s: a client of the member received the reason %q", tc.name, v)
 				}
 			})
 		}

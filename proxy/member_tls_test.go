@@ -25,7 +25,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// sites are certificates of web sites on one server, each signed by itself.
+// sites holds self-signed certificates for the sites of one server.
 type sites struct {
 	roots *x509.CertPool
 	certs map[string]*tls.Certificate
@@ -57,7 +57,7 @@ func (s *sites) write(t *testing.T, dir string) {
 	}
 }
 
-// frontOf is a front on loopback with one physical at that URL.
+// frontOf starts a front on loopback with one static server at url.
 func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Live, h *Handler) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{{Farm: "web", Name: "p", URL: mustURL(url)}}})
@@ -76,7 +76,7 @@ func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Liv
 	return ln.Addr().String(), snap.Farm("web").Members[0].Live, h
 }
 
-// askAs asks the front for the host's first page.
+// askAs requests / from the front with the given Host.
 func askAs(t *testing.T, addr, host string) string {
 	t.Helper()
 	req, err := http.NewRequest("GET", "http://"+addr+"/", nil)
@@ -96,7 +96,8 @@ func askAs(t *testing.T, addr, host string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// A server of which only the address is known chooses its site, and its certificate, by the name in the handshake.
+// A member configured by address gets the request's host as SNI, so it can select the site and
+// certificate.
 func TestSNIUsesTheRequestHost(t *testing.T) {
 	s := newSites(t, "shop.test", "blog.test")
 	for _, row := range []struct {
@@ -104,9 +105,9 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 		other  func() (*tls.Certificate, error) // for other names
 		odd    string
 	}{
-		{"one that says that it does not know a name", func() (*tls.Certificate, error) { return nil, nil }, "421"},
-		{"one that breaks off", func() (*tls.Certificate, error) { return nil, errors.New("not configured") }, "421"},
-		{"one that has a site for all others", func() (*tls.Certificate, error) { return s.certs["shop.test"], nil }, "421"},
+		{"the server reports an unrecognized name", func() (*tls.Certificate, error) { return nil, nil }, "421"},
+		{"the server aborts the handshake", func() (*tls.Certificate, error) { return nil, errors.New("not configured") }, "421"},
+		{"the server has a default site", func() (*tls.Certificate, error) { return s.certs["shop.test"], nil }, "421"},
 	} {
 		t.Run(row.server, func(t *testing.T) {
 			srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -146,7 +147,7 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 				}
 			}
 			if live.Failed() > 0 || live.Unreachable(time.Now()) || live.Outstanding() > 0 {
-				t.Errorf("the member is charged: failed %d, unreachable %v, outstanding %d", live.Failed(), live.Unreachable(time.Now()), live.Outstanding())
+				t.Errorf("counted as a member failure: failed %d, unreachable %v, outstanding %d", live.Failed(), live.Unreachable(time.Now()), live.Outstanding())
 			}
 			if n := h.pools.Stats(); len(n) != 1 || n[0].Open != 2 {
 				t.Errorf("connections: %+v, want one for each site", n)
@@ -155,7 +156,7 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 	}
 }
 
-// Whoever gives a configuration that checks nothing, or more, has it so for all names.
+// Custom or disabled certificate verification applies to all server names.
 func TestTLSVerificationFollowsConfig(t *testing.T) {
 	s := newSites(t, "shop.test")
 	srv := httptest.NewUnstartedServer(named("shop"))
@@ -170,9 +171,9 @@ func TestTLSVerificationFollowsConfig(t *testing.T) {
 		want string
 	}{
 		{"no check", &tls.Config{InsecureSkipVerify: true}, "shop"},
-		{"its own check alone", &tls.Config{InsecureSkipVerify: true, VerifyConnection: pinned}, "502"},
-		{"its own check besides", &tls.Config{RootCAs: s.roots, VerifyConnection: pinned}, "502"},
-		{"roots that do not know it", &tls.Config{RootCAs: x509.NewCertPool()}, "502"},
+		{"custom verification only", &tls.Config{InsecureSkipVerify: true, VerifyConnection: pinned}, "502"},
+		{"custom and standard verification", &tls.Config{RootCAs: s.roots, VerifyConnection: pinned}, "502"},
+		{"an unknown CA", &tls.Config{RootCAs: x509.NewCertPool()}, "502"},
 	} {
 		addr, _, _ := frontOf(t, srv.URL, Reach{TLS: row.tls})
 		if got := askAs(t, addr, "shop.test"); got != row.want {
@@ -181,7 +182,7 @@ func TestTLSVerificationFollowsConfig(t *testing.T) {
 	}
 }
 
-// What has a name of its own keeps it, whatever the client asks for.
+// A member with its own server name keeps it, whatever the request's host.
 func TestTLSKeepsConfiguredServerName(t *testing.T) {
 	for _, row := range []struct {
 		addr, given, host string
@@ -208,7 +209,8 @@ func TestTLSKeepsConfiguredServerName(t *testing.T) {
 	}
 }
 
-// The same with servers as people run them: Apache, which answers 421 where name and Host differ, and nginx that rejects others.
+// Tests SNI with Apache, which responds 421 if SNI and Host differ, and nginx, which rejects
+// unknown names.
 func TestTLSNamesWithRealServers(t *testing.T) {
 	hosts.Need(t, "apache2", "nginx")
 	s, dir := newSites(t, "shop.test", "blog.test"), t.TempDir()
@@ -261,7 +263,7 @@ func TestTLSNamesWithRealServers(t *testing.T) {
 				}
 			}
 			if live.Failed() > 0 || live.Unreachable(time.Now()) {
-				t.Errorf("the member is charged: failed %d, unreachable %v", live.Failed(), live.Unreachable(time.Now()))
+				t.Errorf("counted as a member failure: failed %d, unreachable %v", live.Failed(), live.Unreachable(time.Now()))
 			}
 		})
 	}

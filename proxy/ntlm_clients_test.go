@@ -20,10 +20,11 @@ import (
 	"backhand/proxy/internal/certtest"
 )
 
-// Real clients that log in by NTLM. Whoever knows a user's name is let in: what is tried is on which connection.
+// NTLM tests with real clients. Any password is accepted: the tests only check which connection is
+// used.
 
-// ntlmChallenge is a message of type 2 (MS-NLMP, section 2.2.1.2): Unicode, NTLM, extended session security, and target information, of
-// which there is none.
+// ntlmChallenge is a type 2 message (MS-NLMP, section 2.2.1.2) with the flags Unicode, NTLM,
+// extended session security and target information. The target information is empty.
 var ntlmChallenge = func() string {
 	b := make([]byte, 52)
 	copy(b, "NTLMSSP\x00\x02\x00\x00\x00")
@@ -60,7 +61,7 @@ func ntlmUser(message []byte) string {
 
 type ntlmConn struct{ user atomic.Pointer[string] }
 
-// startNTLM runs a web server that serves only those who have logged in on the connection.
+// startNTLM runs a web server that serves only authenticated connections.
 func startNTLM(t *testing.T, page http.HandlerFunc) *httptest.Server {
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := r.Context().Value(ntlmConn{}).(*ntlmConn)
@@ -117,9 +118,9 @@ func TestCurlLogsInByNTLM(t *testing.T) {
 		{"several on one connection", "bob: GET /1 \nbob: GET /2 \nbob: GET /3 \n", []string{"--ntlm", "-u", "bob:x", url + "/[1-3]", "--no-progress-meter"}},
 		{"a body, which comes with the last step", "carol: POST /b hi\n", []string{"--ntlm", "-u", "carol:x", "-d", "hi", url + "/b"}},
 		{"whatever the server offers", "dave: GET /c \n", []string{"--anyauth", "-u", "dave:x", url + "/c"}},
-		{"over HTTP/2, if it may", "erin: GET /d \n", []string{"--ntlm", "-u", "erin:x", "--http2", url + "/d"}},
+		{"with HTTP/2 offered", "erin: GET /d \n", []string{"--ntlm", "-u", "erin:x", "--http2", url + "/d"}},
 		{"without a password", "401", []string{"-o", "/dev/null", "-w", "%{http_code}", url}},
-		{"by Kerberos, of which there is no ticket", "401", []string{"--negotiate", "-u", ":", "-o", "/dev/null", "-w", "%{http_code}", url}},
+		{"Kerberos without a ticket", "401", []string{"--negotiate", "-u", ":", "-o", "/dev/null", "-w", "%{http_code}", url}},
 	} {
 		if got := curl(tc.args...); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.what, got, tc.want)
@@ -127,7 +128,8 @@ func TestCurlLogsInByNTLM(t *testing.T) {
 	}
 }
 
-// A browser fetches many things at once, over several connections, and logs in on each. One that came over HTTP/2 goes on in HTTP/1.1.
+// A browser fetches over several connections and authenticates on each. It falls back from HTTP/2
+// to HTTP/1.1.
 func TestChromiumLogsInByNTLM(t *testing.T) {
 	hosts.Need(t, "chromium")
 	for _, scheme := range []string{"http", "https"} {
@@ -154,7 +156,7 @@ func TestChromiumLogsInByNTLM(t *testing.T) {
 				t.Error(said)
 			}
 			if n := wrong.Load(); n > 0 {
-				t.Errorf("%d requests were somebody else's", n)
+				t.Errorf("%d requests were attributed to the wrong user", n)
 			}
 		})
 	}

@@ -15,13 +15,14 @@ import (
 	"time"
 )
 
-// guest is a client that logs in, asks, goes and comes as it likes. Nobody else must ever be taken for it, nor it for others.
+// guest is a client that randomly authenticates, sends requests and reconnects. It must never be
+// confused with another user.
 type guest struct {
 	*testing.T
 	addr  string
 	user  string // "": it never logs in
 	r     *rand.Rand
-	known *atomic.Int64 // requests that were answered by name
+	known *atomic.Int64 // requests that were served as an authenticated user
 }
 
 func (g *guest) run(ctx context.Context) {
@@ -69,13 +70,13 @@ func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 	if res.StatusCode == 200 {
 		g.known.Add(1)
 		if user, _, _ := strings.Cut(string(body), " at "); user != g.user {
-			g.Errorf("%q is taken for %q", g.user, user)
+			g.Errorf("%q was authenticated as %q", g.user, user)
 		}
 	}
 	return strings.TrimPrefix(strings.TrimPrefix(last(res.Header["Www-Authenticate"]), "NTLM"), " "), nil
 }
 
-// With fewer connections than there are clients, those of logins are taken from one client and another all the time.
+// With fewer connections than clients, pinned connections are constantly reclaimed.
 func TestConnAuthStress(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -105,7 +106,7 @@ func TestConnAuthStress(t *testing.T) {
 	}
 	wg.Wait()
 	if known.Load() == 0 {
-		t.Error("nobody could log in")
+		t.Error("no client could log in")
 	}
 	drained, stop := context.WithTimeout(context.Background(), 10*time.Second)
 	defer stop()

@@ -18,9 +18,9 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// logsInAt is a web server of that name whose logins belong to the connection, as those of NTLM do: the second of three requests
-// brings a challenge, and the third answers it on the same connection. From then on each request is that user's. It says who asks,
-// and over which of its connections.
+// logsInAt is a web server with connection-based authentication, like NTLM. The second of three
+// requests gets a challenge, and the third must answer it on the same connection, which then
+// belongs to that user. Responses name the user, the server and the connection number.
 func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
 	return func(n int, c net.Conn, r *bufio.Reader) {
 		user, challenge := "", ""
@@ -66,7 +66,7 @@ type caller struct {
 
 func (l *lab) caller(addr string) *caller { return &caller{l, l.conn(addr, frontAddr)} }
 
-// ask sends a request with these fields, and returns the body, or the status if that is not 200.
+// ask sends a request with these headers, and returns the body, or the status if it is not 200.
 func (v *caller) ask(fields ...string) string { return v.send(request("GET", "/", fields...)) }
 
 func (v *caller) send(request string) string {
@@ -87,12 +87,12 @@ func last(list []string) string {
 	return list[len(list)-1]
 }
 
-// answering returns the field that answers the challenge in what ask returned.
+// answering returns the header that answers the challenge in a result of ask.
 func answering(asked, user string) string {
 	return "Authorization: NTLM " + user + "+" + asked[strings.LastIndexByte(asked, ' ')+1:]
 }
 
-// login makes all three requests of a login, and returns what the last one brings.
+// login sends all three requests of a login, and returns the result of the last.
 func (v *caller) login(user string, fields ...string) string {
 	v.l.t.Helper()
 	if got := v.ask(fields...); got != "401 X" {
@@ -101,7 +101,7 @@ func (v *caller) login(user string, fields ...string) string {
 	return v.ask(append(fields, answering(v.ask(append(fields, "Authorization: NTLM hello")...), user))...)
 }
 
-// expect asks, and compares what comes.
+// expect sends a request and checks the result.
 func (v *caller) expect(want, what string, fields ...string) {
 	v.l.t.Helper()
 	if got := v.ask(fields...); got != want {
@@ -109,7 +109,8 @@ func (v *caller) expect(want, what string, fields ...string) {
 	}
 }
 
-// withLogins is a front with two physicals p and q where people log in. Its chain takes p, for now.
+// withLogins starts a front with the static servers p and q, which require a login. The chain
+// prefers p.
 func (l *lab) withLogins(change ...func(*Site)) *Handler {
 	for i, name := range []string{"p", "q"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8080+i)
@@ -123,23 +124,24 @@ func (l *lab) withLogins(change ...func(*Site)) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// A login works in all its steps, holds for the client's connection, whatever the chain does then, and for nobody else.
+// A login applies to the client's connection, whatever the chain selects later, and to no other
+// client.
 func TestConnAuthPinsTheConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := l.withLogins()
 		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
 		if got := alice.login("alice"); got != "alice at p1" {
-			t.Errorf("who logs in gets %q", got)
+			t.Errorf("login: got %q", got)
 		}
 		alice.expect("alice at p1", "the next request")
-		bob.expect("401 X", "somebody else")
+		bob.expect("401 X", "another client")
 		h.SetSite(l.toWeb("order q p"))
 		alice.expect("alice at p1", "after a reload to another chain")
 		if got := bob.login("bob"); got != "bob at p2" {
-			t.Errorf("who was asked for a login by p gets %q", got)
+			t.Errorf("login after a challenge from p: got %q", got)
 		}
 		carol := l.caller("192.0.2.9")
-		carol.expect("401 X", "somebody new")
+		carol.expect("401 X", "a new client")
 		alice.expect("alice at p1", "after others came")
 		time.Sleep(50 * time.Second)
 		alice.expect("alice at p1", "after a pause")
@@ -154,7 +156,6 @@ func TestConnAuthPinsTheConnection(t *testing.T) {
 	})
 }
 
-// Requests of all kinds go over the connection of a login.
 func TestConnAuthAppliesToAllRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins()
@@ -177,7 +178,7 @@ func TestConnAuthAppliesToAllRequests(t *testing.T) {
 	})
 }
 
-// Over two agents, the second one knows each client by the connection that the first one keeps for it.
+// On a hop, the member agent identifies each client by the connection that the front pins for it.
 func TestConnAuthOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -190,9 +191,9 @@ func TestConnAuthOverAHop(t *testing.T) {
 		h := l.agent("front", frontAddr, l.toWeb("order www1 www2"))
 		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
 		if got := alice.login("alice"); got != "alice at www11" {
-			t.Errorf("who logs in gets %q", got)
+			t.Errorf("login: got %q", got)
 		}
-		bob.expect("401 X", "somebody else")
+		bob.expect("401 X", "another client")
 		h.SetSite(l.toWeb("order www2 www1"))
 		alice.expect("alice at www11", "after a reload to another chain")
 		if got := bob.login("bob"); got != "bob at www12" {
@@ -213,7 +214,8 @@ func TestConnAuthOverAHop(t *testing.T) {
 // siteBehind is where the web server behind an agent listens.
 func siteBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
 
-// A proxy in front of us may carry several clients over one connection, whether it is trusted or not.
+// A proxy in front of us may carry several clients over one connection, whether it is trusted or
+// not.
 func TestConnAuthOfSeveralClientsOnOneConnection(t *testing.T) {
 	for _, trusted := range [][]netip.Prefix{nil, {netip.MustParsePrefix(clientAddr + "/32")}} {
 		loginsOfSeveral(t, trusted)
@@ -232,12 +234,12 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 		}
 		proxy.expect("user5 at p6", "the sixth one once more", "X-Forwarded-For: 198.51.100.6")
 		proxy.expect("401 X", "one that has not logged in", "X-Forwarded-For: 198.51.100.200")
-		proxy.expect("401 X", "who was idle longest, when there are too many", "X-Forwarded-For: 198.51.100.1")
+		proxy.expect("401 X", "the longest-idle client, evicted at the limit", "X-Forwarded-For: 198.51.100.1")
 		proxy.expect("user5 at p6", "the sixth one, at last", "X-Forwarded-For: 198.51.100.6")
 	})
 }
 
-// Who only says that he logs in has the connection alone, but does not keep it.
+// A client that sends unsolicited credentials gets a dedicated connection but does not keep it.
 func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -252,7 +254,7 @@ func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	})
 }
 
-// IIS says of a login that is complete with the client's first word only that it lasts.
+// With Persistent-Auth, IIS says whether a login that completed in one step persists.
 func TestPersistentAuth(t *testing.T) {
 	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -277,7 +279,8 @@ func TestPersistentAuth(t *testing.T) {
 	}
 }
 
-// An agent that sends the request back ends the login: it goes on to another member, as that of somebody who is not known there.
+// If an agent refuses the request, the login ends and the request goes to another member
+// unauthenticated.
 func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -296,40 +299,41 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 		l.agent("front", frontAddr, l.toWeb("order www1 www2"))
 		alice := l.caller(clientAddr)
 		if got := alice.login("alice"); got != "alice at www11" {
-			t.Errorf("who logs in gets %q", got)
+			t.Errorf("login: got %q", got)
 		}
 		down.Store(true)
 		alice.expect("401 X", "when the origin is down")
 		if got := alice.login("alice"); got != "alice at www21" {
-			t.Errorf("who logs in again gets %q", got)
+			t.Errorf("second login: got %q", got)
 		}
 		down.Store(false)
 		alice.expect("alice at www21", "when it is back")
 	})
 }
 
-// Logins take no places that others need: who was idle longest has to log in again.
+// Pinned connections do not starve other clients: the longest-idle one is closed, and its client
+// must log in again.
 func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
 		alice, bob := l.caller(clientAddr), l.caller("192.0.2.8")
 		alice.login("alice")
 		bob.login("bob")
-		alice.expect("alice at p1", "while there is room")
+		alice.expect("alice at p1", "below the connection limit")
 		start := time.Now()
 		l.caller("192.0.2.9").expect("401 X", "a third one")
 		if took := time.Since(start); took > 0 {
 			t.Errorf("the third one waited for %v", took)
 		}
-		alice.expect("alice at p1", "who was idle for less long")
-		bob.expect("401 X", "who was idle longest")
+		alice.expect("alice at p1", "the recently active client")
+		bob.expect("401 X", "the longest-idle client")
 		if got := bob.login("bob"); !strings.HasPrefix(got, "bob at p") {
-			t.Errorf("who logs in again gets %q", got)
+			t.Errorf("second login: got %q", got)
 		}
 	})
 }
 
-// Who has yet to answer a challenge can do so, though others wait; but not for ever.
+// A connection in the middle of a handshake is protected for a limited time, even if others wait.
 func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
@@ -342,23 +346,23 @@ func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 			got <- l.read(other.c, "GET").Status
 		}()
 		time.Sleep(100 * time.Millisecond)
-		alice.expect("alice at p1", "who answers soon", answering(asked, "alice"))
+		alice.expect("alice at p1", "a prompt answer to the challenge", answering(asked, "alice"))
 		if s := <-got; s != "401 X" || time.Since(start) > 101*time.Millisecond {
-			t.Errorf("who waited for that gets %q after %v", s, time.Since(start))
+			t.Errorf("the waiting client got %q after %v", s, time.Since(start))
 		}
 		asked = alice.ask("Authorization: NTLM hello")
 		start = time.Now()
-		other.expect("401 X", "who waits for one that does not answer")
+		other.expect("401 X", "waiting behind an abandoned handshake")
 		if took := time.Since(start); took != 500*time.Millisecond {
 			t.Errorf("that took %v", took)
 		}
 		if s := alice.ask(answering(asked, "alice")); !strings.HasPrefix(s, "401 X p") {
-			t.Errorf("who answers too late gets %q", s)
+			t.Errorf("a late answer to the challenge: got %q", s)
 		}
 	})
 }
 
-// A login goes on as long as its member takes requests, and the request still leads to that farm.
+// A login persists while its member accepts requests and the request still routes to that farm.
 func TestConnAuthFollowsItsMember(t *testing.T) {
 	for _, tc := range []struct {
 		what     string
@@ -366,7 +370,7 @@ func TestConnAuthFollowsItsMember(t *testing.T) {
 		standing node.Standing // of p
 		want     string
 	}{
-		{"all is well", nil, node.Standing{}, "alice at p1"},
+		{"healthy", nil, node.Standing{}, "alice at p1"},
 		{"the member drains", nil, node.Standing{Drain: true}, "alice at p1"},
 		{"the member is off", nil, node.Standing{Off: true}, "401 X"},
 		{"the farm is off", []node.FarmInfo{farm("web", node.Standing{Off: true}, "", "")}, node.Standing{}, "503 Service Unavailable"},
@@ -384,7 +388,8 @@ func TestConnAuthFollowsItsMember(t *testing.T) {
 	}
 }
 
-// What has led to the member once may lead there again: forwards, cookies, complete URLs, no route at all.
+// Logins persist however the member was reached: by fallback farm, fallback URL, cookie or without
+// a route.
 func TestConnAuthInAllTopologies(t *testing.T) {
 	off := node.Standing{Off: true}
 	for _, tc := range []struct {
@@ -393,10 +398,10 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 		farms func() []node.FarmInfo
 		field string
 	}{
-		{"a forward to another farm", func(l *lab, s *Site) {
+		{"a fallback farm", func(l *lab, s *Site) {
 			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "web", "")} }, "A: b"},
-		{"a forward to a complete URL", func(l *lab, s *Site) {
+		{"a fallback URL", func(l *lab, s *Site) {
 			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farm("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
 		{"a cookie that names the member", func(_ *lab, s *Site) { s.Cookie = testCookie() }, nil, "stick"},
@@ -425,18 +430,18 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 				alice := l.caller(clientAddr)
 				got := alice.login("alice", tc.field)
 				if !strings.HasPrefix(got, "alice at ") {
-					t.Errorf("who logs in gets %q", got)
+					t.Errorf("login: got %q", got)
 				}
 				alice.expect(got, "the next request", tc.field)
 				if got := l.caller("192.0.2.8").ask(tc.field); got != "401 X" {
-					t.Errorf("somebody else gets %q", got)
+					t.Errorf("another client got %q", got)
 				}
 			})
 		})
 	}
 }
 
-// Where the member has closed the connection meanwhile, the request goes to it anew, and the client logs in again.
+// If the member has closed the connection, the request uses a new one and the client logs in again.
 func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
@@ -446,19 +451,20 @@ func TestConnAuthAfterConnectionClosed(t *testing.T) {
 		})
 		alice := l.caller(clientAddr)
 		if got := alice.login("alice"); got != "alice at q1" {
-			t.Errorf("who logs in gets %q", got)
+			t.Errorf("login: got %q", got)
 		}
 		time.Sleep(6 * time.Second)
 		if got := alice.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got != "401 X" {
 			t.Errorf("a POST after that gets %q", got)
 		}
 		if got := alice.login("alice"); got != "alice at q2" {
-			t.Errorf("who logs in again gets %q", got)
+			t.Errorf("second login: got %q", got)
 		}
 	})
 }
 
-// A connection of HTTP/2 has its logins, too. What comes at once goes one after the other over the connection of the login.
+// Logins also work on HTTP/2 connections. Concurrent requests are serialized on the pinned
+// connection.
 func TestConnAuthOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins()
@@ -491,10 +497,10 @@ func TestConnAuthOverHTTP2(t *testing.T) {
 		early.Wait()
 		l.outcomes()
 		if got := alice(answering(alice("Authorization: NTLM hello"), "alice")); !strings.HasPrefix(got, "alice at p") {
-			t.Errorf("who logs in gets %q", got)
+			t.Errorf("login: got %q", got)
 		}
 		if got := bob(); got != " NTLM" {
-			t.Errorf("somebody else gets %q", got)
+			t.Errorf("another client got %q", got)
 		}
 		var wg sync.WaitGroup
 		for range 20 {
@@ -509,18 +515,18 @@ func TestConnAuthOverHTTP2(t *testing.T) {
 	})
 }
 
-// Whoever logs in over a connection is alone on it, from the first field on that says so, whoever says it.
+// A connection is not shared once either side sends a header for connection-based authentication.
 func TestPinnedConnectionIsNotShared(t *testing.T) {
 	for _, tc := range []struct {
 		what            string
-		request, answer string // fields
+		request, answer string // headers
 		conns           int    // for this request and another client's
 	}{
 		{"the client logs in", "Authorization: NTLM TlRM\r\n", "", 2},
-		{"the client logs in, in a field that goes no further", "Connection: authorization\r\nauthorization: negotiate YII=\r\n", "", 2},
+		{"the client logs in with a hop-by-hop header", "Connection: authorization\r\nauthorization: negotiate YII=\r\n", "", 2},
 		{"the server asks for it", "", "WWW-Authenticate: Basic realm=\"a\", NTLM\r\n", 2},
 		{"the server ends it", "", "Www-Authenticate:negotiate oYG1\r\n", 2},
-		{"the login is that of a request", "Authorization: Basic YTpi\r\n", "WWW-Authenticate: Digest realm=\"NTLM\"\r\n", 1},
+		{"per-request authentication", "Authorization: Basic YTpi\r\n", "WWW-Authenticate: Digest realm=\"NTLM\"\r\n", 1},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {

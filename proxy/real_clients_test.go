@@ -26,15 +26,14 @@ import (
 	"backhand/proxy"
 )
 
-// Programs that others have written, as clients and as web servers, with a front between them. All are on one host of a
-// lab.
+// Tests with third-party clients and web servers on either side of a front, all on one lab host.
 
 const (
 	pageSize   = 8 << 20
 	uploadSize = 3 << 20
 )
 
-// realLab is that host.
+// realLab is the lab host for these tests.
 type realLab struct {
 	*lab.Host
 	page, upload string // files
@@ -61,8 +60,7 @@ func newRealLab(t *testing.T) *realLab {
 	return r
 }
 
-// origins start a web server at the address, which has the page at /page.txt, and an answer with body_bytes at
-// /whoami.php.
+// origins start web servers that serve the page at /page.txt and report body_bytes at /whoami.php.
 var origins = []struct {
 	name  string
 	start func(t *testing.T, r *realLab, addr netip.AddrPort) *url.URL
@@ -100,7 +98,7 @@ func startGo(t *testing.T, r *realLab, addr netip.AddrPort, scheme string) *url.
 	mux.HandleFunc("/whoami.php", func(w http.ResponseWriter, req *http.Request) {
 		n, err := io.Copy(io.Discard, req.Body)
 		if err != nil {
-			t.Errorf("the server reads the body: %v", err)
+			t.Errorf("the server received the body: %v", err)
 		}
 		_, _ = fmt.Fprintf(w, "label: Go\nmethod: %s\nbody_bytes: %d\n", req.Method, n)
 	})
@@ -136,7 +134,7 @@ func (r *realLab) front(t *testing.T, origin *url.URL) string {
 	return ln.Addr().String()
 }
 
-// run runs a program at the host, and returns what it said.
+// run runs a program on the host and returns its output.
 func (r *realLab) run(t *testing.T, stdin io.Reader, name string, args ...string) []byte {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -166,8 +164,8 @@ func TestRealClientsAndServers(t *testing.T) {
 	}
 }
 
-// testCurl has curl fetch, ask and send. One that is hasty answers before it has read the body, and counts what
-// Content-Length promises.
+// testCurl tests downloads and uploads with curl. A hasty origin responds before reading the body
+// and reports its Content-Length.
 func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 	at := "http://" + front
 	curl := func(stdin io.Reader, args ...string) string {
@@ -175,7 +173,7 @@ func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 		return string(r.run(t, stdin, "curl", append([]string{"-sS", "--max-time", "20", version}, args...)...))
 	}
 	if got := curl(nil, at+"/page.txt"); sha256.Sum256([]byte(got)) != sha256.Sum256([]byte(r.pageText)) {
-		t.Errorf("GET: %d bytes came, which are not those that were sent", len(got))
+		t.Errorf("GET: got %d bytes that differ from the page", len(got))
 	}
 	if version != "--http2-prior-knowledge" { // curl 7.88.1 breaks such a connection when it uses it again, with any server
 		got := curl(nil, at+"/page.txt", at+"/whoami.php", at+"/page.txt")
@@ -197,7 +195,7 @@ func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 		t.Errorf("POST:\n%s", got)
 	}
 	if hasty && version == "--http2-prior-knowledge" {
-		return // curl 7.88.1 reads no frame behind the whole response, so that what becomes of its upload depends on timing
+		return // curl 7.88.1 reads no frames after the response, so its upload's result depends on timing
 	}
 	sent := fmt.Sprintf("body_bytes: %d\n", uploadSize)
 	if got := curl(nil, "-T", r.upload, "-H", "Expect: 100-continue", "--expect100-timeout", "15", at+"/whoami.php"); !strings.Contains(got, sent) ||
@@ -205,7 +203,7 @@ func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 		t.Errorf("upload with Expect:\n%s", got)
 	}
 	if version == "--http1.0" || hasty {
-		return // the former has no chunks
+		return // HTTP/1.0 has no chunked encoding
 	}
 	for _, size := range []int{5, uploadSize} {
 		got := curl(io.LimitReader(strings.NewReader(r.pageText), int64(size)), "-T", "-", "-H", "Expect:", at+"/whoami.php")
@@ -223,7 +221,7 @@ func testNghttp(t *testing.T, r *realLab, front string) {
 		t.Errorf("%d of 10 were answered:\n%s", n, out)
 	}
 	if got := r.run(t, nil, "nghttp", at+"/page.txt"); sha256.Sum256(got) != sha256.Sum256([]byte(r.pageText)) {
-		t.Errorf("%d bytes came, which are not those that were sent", len(got))
+		t.Errorf("got %d bytes that differ from the page", len(got))
 	}
 	sent := fmt.Sprintf("body_bytes: %d\n", uploadSize)
 	if got := string(r.run(t, nil, "nghttp", "-d", r.upload, at+"/whoami.php")); !strings.Contains(got, sent) {

@@ -18,7 +18,8 @@ import (
 	"backhand/proxy"
 )
 
-// frontAt runs a front at the host, whose only member is its own origin, and which believes proxies on the same host.
+// frontAt runs a front on the host with a local origin as its only member. It trusts proxies on
+// that host.
 func frontAt(t *testing.T, h *lab.Host, origin string) string {
 	t.Helper()
 	ln, err := h.Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -40,8 +41,8 @@ func frontAt(t *testing.T, h *lab.Host, origin string) string {
 	return ln.Addr().String()
 }
 
-// Web servers as they are installed compress for a client of ours as for one of their own, and send it to a folder's slash where it
-// has asked.
+// Stock web servers behave through the proxy as they do directly: they compress, and their
+// trailing-slash redirects point to the client's URL.
 func TestRealServersRespondAsWithoutProxy(t *testing.T) {
 	lab.Need(t, "root", "nginx", "apache2", "php")
 	host := lab.New(t, 1).Host(1)
@@ -82,7 +83,7 @@ func TestRealServersRespondAsWithoutProxy(t *testing.T) {
 			}
 			for _, site := range []string{"http://shop.example", "https://shop.example", "https://shop.example:8443", "http://shop.example:81"} {
 				if tc.what == "Apache that goes by its own name" && strings.Contains(site, "example:") {
-					continue // it leaves the port away
+					continue // Apache omits the port
 				}
 				if got := ask(site, "/docs").Get("Location"); got != site+"/docs/" {
 					t.Errorf("a client of %s is sent to %q", site, got)

@@ -104,7 +104,8 @@ func TestRedirectLoopOfARoute(t *testing.T) {
 }
 
 func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
-	// redirectIf redirects some requests to https, with extra response headers, and serves the rest.
+	// redirectIf redirects some requests to https, with extra response headers, and serves the
+	// rest.
 	redirectIf := func(when func(*http.Request) bool, header ...string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			if when(r) {

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// refuses is a node that sends back at once whatever it is asked, without a look at the body.
+// refuses is a node that refuses every request at once, without reading the body.
 func refuses(w http.ResponseWriter, _ *http.Request) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	w.Header().Set("Backhand-Refused", "busy")
@@ -23,7 +23,7 @@ func refuses(w http.ResponseWriter, _ *http.Request) {
 
 const pausingPost = "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n3\r\nabc\r\n"
 
-// A refusal is acted on while the client is silent in the middle of its body.
+// A refusal is handled even while the client pauses in its body.
 func TestRefusalWhileTheClientPauses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i, name := range []string{"one", "two", "three"} {
@@ -35,7 +35,7 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 		l.agent("front", frontAddr, l.toWeb("order one two three"))
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, pausingPost)
-		time.Sleep(time.Second) // of the bubble; net/http waits 50 ms whether the refusing members take the rest
+		time.Sleep(time.Second) // fake time; net/http waits 50 ms for the refusing members to read the rest
 		if l.net.dialled("10.0.0.4:80") != 1 {
 			t.Error("the third member was not asked while the client was silent")
 		}
@@ -51,7 +51,7 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 	})
 }
 
-// Nor does the client wait for ever for what its silence has nothing to do with.
+// A client that pauses in its body still gets a response that does not depend on the body.
 func TestResponseWhileTheClientPauses(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
@@ -65,7 +65,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 			w.WriteHeader(413)
 			_, _ = io.WriteString(w, "too much")
 			_ = http.NewResponseController(w).Flush()
-			time.Sleep(3 * time.Second) // the head is not to wait for the end
+			time.Sleep(3 * time.Second) // the headers must not wait for the end of the body
 		}, 413},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -80,7 +80,8 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 				t.Fatalf("%s: %+v, %v after %v", tc.what, res, err, time.Since(start))
 			}
 			_, _ = io.Copy(io.Discard, res.Body)
-			// What comes of the body now is no request. If the connection is not closed, the next request is served.
+			// The rest of the body must not be parsed as a request. If the connection stays open,
+			// the next request is served.
 			go func() {
 				_, _ = io.WriteString(c, "3\r\ndef\r\n0\r\n\r\nGET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 			}()
@@ -95,7 +96,7 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 	}
 }
 
-// A refusal whose body stays away is a refusal all the same.
+// A refusal counts even if its body never arrives.
 func TestRefusalWithoutItsBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("mute", "10.0.0.2:80", "web")
@@ -113,7 +114,7 @@ func TestRefusalWithoutItsBody(t *testing.T) {
 		write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		_ = c.SetReadDeadline(time.Now().Add(time.Hour))
 		if got := l.read(c, "GET"); got.body != "two" {
-			t.Errorf("%d %q", got.StatusCode, got.body)
+			t.Errorf("got %d %q", got.StatusCode, got.body)
 		}
 		if o := l.outcome(); o.Took != discardTimeout || o.Refusals != 1 || o.Err != nil {
 			t.Errorf("%d refusals, took %v, %v", o.Refusals, o.Took, o.Err)
@@ -135,7 +136,7 @@ func TestSilentClients(t *testing.T) {
 		{"in a small body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 408, "slow", time.Minute, 0},
 		{"in a large body", "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 99999\r\n\r\n1234", 408, "slow", time.Minute, 1},
 		{"in a chunked body", pausingPost, 408, "slow", time.Minute + shortBodyTimeout, 1},
-		{"in a body that goes nowhere", "POST /else HTTP/1.1\r\nHost: none\r\nContent-Length: 5\r\n\r\n1234", 404, "route", 0, 0},
+		{"in a body without a route", "POST /else HTTP/1.1\r\nHost: none\r\nContent-Length: 5\r\n\r\n1234", 404, "route", 0, 0},
 		{"in a body that the status page gets", "POST /backhand/ HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n1234", 200, "status", 0, 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -168,7 +169,8 @@ func TestSilentClients(t *testing.T) {
 	}
 }
 
-// A client that is slow, but not silent, is served; so is one whose request takes long, and the next on its connection.
+// A slow but active client is served, as are a long-running request and the next one on its
+// connection.
 func TestSlowClientsAreServed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -193,7 +195,7 @@ func TestSlowClientsAreServed(t *testing.T) {
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\n"+head)
 			if strings.Contains(head, "100") {
 				if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 100 {
-					t.Fatalf("%+v, %v", res, err)
+					t.Fatalf("got %+v, %v", res, err)
 				}
 			}
 			for _, b := range "slow" {
@@ -213,10 +215,10 @@ func TestSlowClientsAreServed(t *testing.T) {
 			if got != "<slow>" || err != io.EOF || l.outcome().Err != nil {
 				t.Errorf("%q, %v; outcome %v", got, err, l.outcome().Err)
 			}
-			time.Sleep(10 * time.Minute) // between requests nobody counts
+			time.Sleep(10 * time.Minute) // the body timeout does not run between requests
 		}
 		if l.outcomes() != 2 {
-			t.Errorf("%d outcomes", l.outcomes())
+			t.Errorf("got %d outcomes", l.outcomes())
 		}
 	})
 }
@@ -248,12 +250,12 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		}
 		var m node.Service
 		if own.Meter.Read(&m, time.Now()); m.Errors != 0 || m.InFlight != 0 {
-			t.Errorf("the meter says %+v", m)
+			t.Errorf("unexpected meter reading %+v", m)
 		}
 	})
 }
 
-// An upgraded connection may be silent for longer than others, but not for ever.
+// An upgraded connection has a longer idle timeout, but still a finite one.
 func TestTunnelsMayIdleForLong(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -265,7 +267,7 @@ func TestTunnelsMayIdleForLong(t *testing.T) {
 		write(t, c, webSocket)
 		r := bufio.NewReader(c)
 		if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
-			t.Fatalf("%+v, %v", res, err)
+			t.Fatalf("got %+v, %v", res, err)
 		}
 		readLine(t, r, "hello")
 		time.Sleep(59 * time.Minute)
@@ -281,8 +283,8 @@ func TestTunnelsMayIdleForLong(t *testing.T) {
 	})
 }
 
-// While the body of a request that may run twice is still on its way, it is looked whether the node is there that gets it: the
-// race detector sees that nothing is read then that is being written.
+// The node's liveness is checked while an idempotent request is still uploading. The race detector
+// verifies that this is safe.
 func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(echo))
@@ -295,12 +297,12 @@ func TestNodeIsWatchedDuringUpload(t *testing.T) {
 		}
 		write(t, c, "0\r\n\r\n")
 		if r := l.read(c, "PUT"); r.StatusCode != 200 || !strings.Contains(r.body, strings.Repeat("x", 20)) {
-			t.Errorf("%d %q", r.StatusCode, r.body)
+			t.Errorf("got %d %q", r.StatusCode, r.body)
 		}
 	})
 }
 
-// halfClosing has connections whose one direction can be closed, as those of TCP are. Nobody at the other end is told.
+// halfClosing returns connections that have CloseWrite, like TCP. The peer is not notified.
 type halfClosing struct{ net.Listener }
 
 func (l halfClosing) Accept() (net.Conn, error) {
@@ -312,8 +314,8 @@ type halfClosable struct{ net.Conn }
 
 func (halfClosable) CloseWrite() error { return nil }
 
-// A body of which nobody wants the rest has one time in all, whether it is read so that the connection can be used on, or
-// only so that the client can read its answer.
+// An unwanted body has one overall deadline, whether it is drained to reuse the connection or only
+// to let the client read the response.
 func TestUnwantedBody(t *testing.T) {
 	for _, tc := range []struct {
 		what  string
@@ -356,17 +358,17 @@ func TestUnwantedBody(t *testing.T) {
 				write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
 				r := bufio.NewReader(c)
 				if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 200 {
-					t.Fatalf("%+v, %v", res, err)
+					t.Fatalf("got %+v, %v", res, err)
 				}
 				_, _ = io.ReadFull(r, make([]byte, 2))
 				begun, sent := time.Now(), make(chan int, 1)
 				go func() { sent <- tc.send(c) }()
 				_, _ = r.ReadByte()
 				if took := time.Since(begun); took != tc.took {
-					t.Errorf("it may take %v, want %v", took, tc.took)
+					t.Errorf("draining took %v, want %v", took, tc.took)
 				}
 				if n := <-sent; n < tc.least {
-					t.Errorf("it may have %d bytes, want at least %d", n, tc.least)
+					t.Errorf("%d bytes were drained, want at least %d", n, tc.least)
 				}
 			})
 		})

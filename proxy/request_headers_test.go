@@ -19,7 +19,8 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// The port is that which the client has asked for, whoever hands the request on, and once.
+// X-Forwarded-Port appears once and has the port that the client used, however the request is
+// forwarded.
 func TestForwardedPort(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -35,13 +36,13 @@ func TestForwardedPort(t *testing.T) {
 			s.Trusted = []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
 			h.SetSite(s)
 			for _, tc := range []struct{ what, from, request, want string }{
-				{"none in Host", clientAddr, "GET / HTTP/1.1\nHost: a\n\n", "80"},
-				{"one in Host", clientAddr, "GET / HTTP/1.1\nHost: [::1]:8443\n\n", "8443"},
+				{"no port in Host", clientAddr, "GET / HTTP/1.1\nHost: a\n\n", "80"},
+				{"a port in Host", clientAddr, "GET / HTTP/1.1\nHost: [::1]:8443\n\n", "8443"},
 				{"no Host", clientAddr, "GET / HTTP/1.0\n\n", "80"},
-				{"the client's own word", clientAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Port: 1\nX-Forwarded-Proto: https\n\n", "80"},
-				{"that of a proxy", proxyAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Port: 1\n\n", "1"},
-				{"a proxy with TLS that says none", proxyAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Proto: https\n\n", "443"},
-				{"a proxy that says it with the host", proxyAddr, "GET / HTTP/1.1\nHost: a:1\nX-Forwarded-Host: b:2\n\n", "2"},
+				{"an untrusted client's header", clientAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Port: 1\nX-Forwarded-Proto: https\n\n", "80"},
+				{"a trusted proxy's header", proxyAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Port: 1\n\n", "1"},
+				{"a TLS proxy that sends no port", proxyAddr, "GET / HTTP/1.1\nHost: a\nX-Forwarded-Proto: https\n\n", "443"},
+				{"a port in X-Forwarded-Host", proxyAddr, "GET / HTTP/1.1\nHost: a:1\nX-Forwarded-Host: b:2\n\n", "2"},
 			} {
 				if l.sendTo(frontAddr, tc.from, tc.request); !slices.Equal(seen, []string{tc.want}) {
 					t.Errorf("%s, at %s: %q, want %s", tc.what, member, seen, tc.want)
@@ -51,7 +52,7 @@ func TestForwardedPort(t *testing.T) {
 	})
 }
 
-// Servers behind CGI, FastCGI and WSGI know bodies of known length only: what is here has one.
+// CGI, FastCGI and WSGI applications need a Content-Length, so a fully buffered body gets one.
 func TestBodiesHaveALength(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -70,11 +71,11 @@ func TestBodiesHaveALength(t *testing.T) {
 			h.SetSite(l.toWeb("order " + member))
 			for _, tc := range []struct{ what, request, want string }{
 				{"in chunks", "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n3\nabc\n2\nde\n0\n\n", `["5"] [] abcde map[]`},
-				{"in no chunk", "PATCH / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n0\n\n", `["0"] []  map[]`},
+				{"an empty chunked body", "PATCH / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n0\n\n", `["0"] []  map[]`},
 				{"with trailers", "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n3\nabc\n0\nX-Sum: 1\n\n", `[] [chunked] abc map[X-Sum:[1]]`},
-				{"none, where there may be one", "POST / HTTP/1.1\nHost: a\n\n", `["0"] []  map[]`},
+				{"a POST without a body", "POST / HTTP/1.1\nHost: a\n\n", `["0"] []  map[]`},
 				{"none", "GET / HTTP/1.1\nHost: a\n\n", `[] []  map[]`},
-				{"none, of another method", "DELETE / HTTP/1.1\nHost: a\n\n", `[] []  map[]`},
+				{"a DELETE without a body", "DELETE / HTTP/1.1\nHost: a\n\n", `[] []  map[]`},
 			} {
 				if member == "app2" && strings.Contains(tc.request, "X-Sum") {
 					continue // net/http shows only trailers that were announced in HTTP/2
@@ -87,7 +88,7 @@ func TestBodiesHaveALength(t *testing.T) {
 	})
 }
 
-// In HTTP/2 a request without a body need not say so.
+// An HTTP/2 request without a body need not have a Content-Length, so the proxy adds one.
 func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 	see := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%q %v", r.Header["Content-Length"], r.TransferEncoding)
@@ -102,7 +103,7 @@ func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 			{"PUT", http.NoBody, `["0"] []`},
 			{"GET", http.NoBody, `[] []`},
 			{"DELETE", http.NoBody, `[] []`},
-			{"POST", io.NopCloser(strings.NewReader("")), `["0"] []`}, // it ends with a frame of its own
+			{"POST", io.NopCloser(strings.NewReader("")), `["0"] []`}, // ends with a separate empty frame
 			{"POST", io.NopCloser(strings.NewReader("hello")), `["5"] []`},
 		} {
 			req, err := http.NewRequestWithContext(t.Context(), tc.method, "http://example.com/", tc.body)
@@ -110,13 +111,13 @@ func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, body := fetch(tr, req); body != tc.want {
-				t.Errorf("%s: the member gets %s, want %s", tc.method, body, tc.want)
+				t.Errorf("%s: the member received %s, want %s", tc.method, body, tc.want)
 			}
 		}
 	})
 }
 
-// A chain reads of a question what it would read of a request.
+// A chain sees the same headers in a Question as in a real request.
 func TestQuestionHeaders(t *testing.T) {
 	q := Question{Target: "/a?b=3", Header: http.Header{
 		"Cookie": {"a=1", "a=2", "a=\n"}, "X-User": {"7"}, "no token": {"x"},
@@ -133,7 +134,7 @@ func TestQuestionHeaders(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if n := len(f.Section.Fields); n != 3 {
-		t.Errorf("%d fields", n)
+		t.Errorf("%d headers", n)
 	}
 }
 
@@ -153,7 +154,7 @@ func TestMaxForwards(t *testing.T) {
 	})
 }
 
-// What counts only in a head does not come in by a trailer, announced or not, in either direction.
+// Header-only fields are dropped from trailers in both directions, announced or not.
 func TestForbiddenTrailersAreDropped(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -165,7 +166,7 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			if d := cmp.Diff(want, r.Trailer); d != "" {
-				t.Errorf("the origin sees trailers (-want +got):\n%s", d)
+				t.Errorf("the origin received trailers (-want +got):\n%s", d)
 			}
 			w.Header().Set("Trailer", "Set-Cookie, ETag")
 			_, _ = io.WriteString(w, "x")
@@ -184,18 +185,18 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 		for _, announced := range []string{"", "Trailer: Cookie, Authorization, ETag\n"} {
 			got := l.send("POST / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n" + announced + "\n3\nabc\n0\n" + late + "\n")
 			if d := cmp.Diff(want, got.Trailer); d != "" {
-				t.Errorf("the client sees trailers (-want +got):\n%s", d)
+				t.Errorf("the client received trailers (-want +got):\n%s", d)
 			}
 		}
 	})
 }
 
-// sectionOf parses fields.
+// sectionOf parses header lines.
 func sectionOf(lines ...string) *h1.Section {
 	return &requestOf(lines...).Section
 }
 
-// requestOf parses the head of a GET for example.com.
+// requestOf parses a GET for example.com with these header lines.
 func requestOf(lines ...string) *h1.Request {
 	req := new(h1.Request)
 	head := "GET / HTTP/1.1\r\nHost: example.com\r\n"
@@ -274,8 +275,8 @@ func TestSignedExpectReachesOrigin(t *testing.T) {
 	})
 }
 
-// Who stands in Via, for whom: the origin of an agent gets what other proxies have said, unless the file wants more. An agent in
-// front may be one of a release that always adds itself.
+// By default an origin receives only the Via entries of other proxies, and those of agents only if
+// configured. The front may be an older release that always adds itself.
 func TestViaOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -295,27 +296,27 @@ func TestViaOverAHop(t *testing.T) {
 		}{
 			{"an agent", "www1", false, []string{"1.0 x"}},
 			{"a server that its agent only announces", "direct", false, []string{"1.0 x"}},
-			{"an agent that is to say it", "www1", true, []string{"1.0 x", "1.1 " + front, "1.1 " + www1}},
-			{"a server that is to be told", "direct", true, []string{"1.0 x", "1.1 " + front}},
+			{"an agent with Via enabled", "www1", true, []string{"1.0 x", "1.1 " + front, "1.1 " + www1}},
+			{"an announced server with Via enabled", "direct", true, []string{"1.0 x", "1.1 " + front}},
 		} {
 			s := l.toWeb("order " + tc.member)
 			s.Via = tc.via
 			h.SetSite(s)
 			behind.SetSite(&Site{Origins: []*Origin{origin("web", "127.0.0.1:8080")}, Via: tc.via})
 			if l.get("/", "Via: 1.0 x"); !slices.Equal(seen, tc.want) {
-				t.Errorf("%s: the server sees Via %q, want %q", tc.what, seen, tc.want)
+				t.Errorf("%s: the server received Via %q, want %q", tc.what, seen, tc.want)
 			}
 		}
 	})
 }
 
-// A member that leads back to the front, over a proxy that does not pass everything on, ends in 508 all the same.
+// A loop through another proxy ends in 508 even if that proxy removes some headers.
 func TestLoopsOverOtherProxies(t *testing.T) {
 	for what, drops := range map[string][]string{
-		"one that passes all on":                   nil,
-		"one that takes off what it does not know": {"Cdn-Loop"},
-		"one that takes off what others say":       {"Via", "Forwarded", "X-Forwarded-For", "X-Forwarded-Host"},
-		"one that begins anew with Via":            {"Via"},
+		"a proxy that forwards all headers":       nil,
+		"a proxy that removes unknown headers":    {"Cdn-Loop"},
+		"a proxy that removes forwarding headers": {"Via", "Forwarded", "X-Forwarded-For", "X-Forwarded-Host"},
+		"a proxy that resets Via":                 {"Via"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addNode("front", frontAddr)
@@ -354,7 +355,7 @@ func TestLoopsOverOtherProxies(t *testing.T) {
 					h.SetSite(s)
 					passes = 0
 					if got := l.get("/"); got.StatusCode != 508 || passes > 2 {
-						t.Errorf("%s behind %s, trusted %v: answered %d after %d rounds, want 508", what, member, trusted, got.StatusCode, passes)
+						t.Errorf("%s behind %s, trusted %v: got %d after %d rounds, want 508", what, member, trusted, got.StatusCode, passes)
 					}
 				}
 			}

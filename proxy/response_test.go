@@ -19,13 +19,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// What a web server says reaches clients of HTTP/1.1 and HTTP/2 alike, over one agent and over two: every field of the answer, its
-// length if it has said one, interim answers, and trailers. Date and Via are ours to add.
+// HTTP/1.1 and HTTP/2 clients receive the complete response through one or two agents: all headers,
+// the length if declared, interim responses and trailers. The proxy adds Date and Via.
 func TestResponsesReachClientsComplete(t *testing.T) {
 	for _, tc := range []struct {
 		what, method string
-		answer       []string // lines of the head, and the body
-		want         string   // as summary has it
+		answer       []string // header lines and the body
+		want         string   // in the format of summary
 	}{
 		{"an ordinary page", "GET", []string{
 			"HTTP/1.1 200 OK", "Server: x", "Link: </a>", "Link: </b>", "Set-Cookie: a=1", "Set-Cookie: b=2", "X-Empty:", "Age: 3", "ETag: \"1\"",
@@ -36,7 +36,7 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 			"HTTP/1.1 200 OK", "Trailer: X-Sum", "Transfer-Encoding: chunked", "", "2", "hi", "0", "X-Sum: 5", "Server-Timing: a;dur=1", "Server-Timing: b;dur=2", "", "",
 		}, `200 length -1 "hi" map[] trailers map[Server-Timing:[a;dur=1 b;dur=2] X-Sum:[5]]`},
 		{
-			"trailers behind nothing", "GET",
+			"trailers after an empty body", "GET",
 			[]string{"HTTP/1.1 200 OK", "Transfer-Encoding: chunked", "", "0", "X-Sum: 0", "", ""},
 			`200 length -1 "" map[] trailers map[X-Sum:[0]]`,
 		},
@@ -51,7 +51,7 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 			[]string{"HTTP/1.1 304 Not Modified", "ETag: \"a\"", "Content-Length: 15", "", ""},
 			`304 length 15 "" map[Content-Length:[15] Etag:["a"]]`,
 		},
-		{"interim answers", "GET", []string{
+		{"interim responses", "GET", []string{
 			"HTTP/1.1 103 Early Hints", "Link: </a>", "Link: </b>", "", "HTTP/1.1 102 Processing", "", "HTTP/1.1 200 OK", "Content-Length: 0", "", "",
 		}, `103 map[Link:[</a> </b>]] 102 map[] 200 length 0 "" map[Content-Length:[0]]`},
 	} {
@@ -81,7 +81,7 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 	}
 }
 
-// chainOf puts so many agents, one or two, before the server at ownAddr.
+// chainOf starts one or two agents in front of the server at ownAddr.
 func (l *lab) chainOf(agents int) {
 	site := &Site{Origins: []*Origin{origin("web", ownAddr)}}
 	if agents == 2 {
@@ -93,7 +93,7 @@ func (l *lab) chainOf(agents int) {
 	l.agent("front", frontAddr, site)
 }
 
-// summary is all that a client gets for a request, but Date and Via, which must be there.
+// summary describes the response to req. It checks that Date and Via are present and omits them.
 func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
 	var b strings.Builder
 	req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
@@ -115,15 +115,16 @@ func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
 	return b.String()
 }
 
-// A response may take hours, and a snapshot of a large cluster is large: a request that was decided lets go of it.
+// A response may take hours, so a request releases the large cluster snapshot once its member is
+// chosen.
 func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		status  int
 		retryOn []int
 	}{
-		{"of the member that was chosen", 200, nil},
-		{"upon which another one was sought in vain", 503, []int{503}},
+		{"from the first member", 200, nil},
+		{"after a failed search for a retry", 503, []int{503}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -145,11 +146,11 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 					t.Fatal(err)
 				}
 				synctest.Wait()
-				l.see("front", nil, nil) // another one
+				l.see("front", nil, nil) // replaces the snapshot
 				runtime.GC()
-				runtime.GC() // what was pooled goes with the second
+				runtime.GC() // pooled objects need a second collection
 				if farm.Value() != nil || other.Value() != nil {
-					t.Error("the farm, or a member that was not chosen, is held while the response comes")
+					t.Error("the farm or an unchosen member is retained during the response")
 				}
 				close(goOn)
 			})

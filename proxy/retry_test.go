@@ -20,7 +20,8 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// twoPhysicals makes a farm of p and q, which answer by these, and a front that asks p first.
+// twoPhysicals starts the static servers p and q with these handlers, and a front that tries p
+// first.
 func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Site, *Route)) *Handler {
 	l.addPhysical("web", "p", "http://127.0.0.1:8080")
 	l.addPhysical("web", "q", "http://127.0.0.1:8081")
@@ -35,7 +36,7 @@ func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change
 	return l.agent("front", frontAddr, s)
 }
 
-// says answers each request, once all of it is there, with this.
+// says reads each request completely and responds with this status and body.
 func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -65,7 +66,7 @@ func sized(method string, n int) string {
 	return fmt.Sprintf("%s / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", method, n, strings.Repeat("x", n))
 }
 
-// Who asks for it gets another member for these statuses, if the request may run twice and somebody is left.
+// A status in retry_on is retried if the request is idempotent and another member is available.
 func TestRetryOn(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
@@ -74,21 +75,21 @@ func TestRetryOn(t *testing.T) {
 		want          string
 		attempts      int
 	}{
-		{"another member answers", request("GET", "/"), 503, 200, "200 q", 2},
-		{"so it does for a page that fails", request("GET", "/"), 500, 200, "200 q", 2},
-		{"a body that is kept goes to both", sized("PUT", 64<<10), 503, 200, "200 q", 2},
-		{"a body too long to be kept passes as it is", sized("PUT", 64<<10+1), 503, 200, "503 p", 1},
-		{"what must not run twice does not", sized("POST", 1), 503, 200, "503 p", 1},
-		{"a status that is not named passes", request("GET", "/"), 502, 200, "502 p", 1},
+		{"503 is retried", request("GET", "/"), 503, 200, "200 q", 2},
+		{"500 is retried", request("GET", "/"), 500, 200, "200 q", 2},
+		{"a buffered body is sent again", sized("PUT", 64<<10), 503, 200, "200 q", 2},
+		{"a body too long to buffer is not retried", sized("PUT", 64<<10+1), 503, 200, "503 p", 1},
+		{"a non-idempotent request is not retried", sized("POST", 1), 503, 200, "503 p", 1},
+		{"an unlisted status is not retried", request("GET", "/"), 502, 200, "502 p", 1},
 		{"the last member's response passes, whatever it is", request("GET", "/"), 503, 503, "503 q", 2},
-		{"a response to HEAD has no body to be thrown away", request("HEAD", "/"), 503, 200, "200 ", 2},
+		{"a response to HEAD has no body to discard", request("HEAD", "/"), 503, 200, "200 ", 2},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.twoPhysicals(says(tc.status, "p"), says(tc.other, "q"), func(_ *Site, r *Route) { r.RetryOn = []int{500, 503, 504} })
 			got := l.send(tc.request)
 			o := l.outcome()
 			if s := fmt.Sprint(got.StatusCode, " ", got.body); s != tc.want && s != strings.TrimSpace(tc.want) || o.Attempts != tc.attempts {
-				t.Errorf("%s: %q after %d attempts, want %q after %d", tc.what, s, o.Attempts, tc.want, tc.attempts)
+				t.Errorf("%s: got %q after %d attempts, want %q after %d", tc.what, s, o.Attempts, tc.want, tc.attempts)
 			}
 			failed := map[string]uint64{"p": 1}
 			if tc.other >= 500 {
@@ -103,7 +104,7 @@ func TestRetryOn(t *testing.T) {
 	}
 }
 
-// If nobody is left, the response passes with its body, and is no problem of ours.
+// If no other member is available, the response passes with its body and is not a proxy error.
 func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.twoPhysicals(says(503, "p is busy"), says(200, "q"), func(_ *Site, r *Route) {
@@ -116,7 +117,8 @@ func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	})
 }
 
-// What is sent again is at most three requests, or a fifth of those under way.
+// Concurrent retries are limited to a fifth of the requests in flight, but at least three are
+// allowed.
 func TestRetryBudget(t *testing.T) {
 	for _, tc := range []struct{ others, failing, again int }{
 		{0, 3, 3},
@@ -127,12 +129,12 @@ func TestRetryBudget(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			slow := func(n int, c net.Conn, r *bufio.Reader) {
 				if _, err := http.ReadRequest(r); err == nil {
-					time.Sleep(30 * time.Second) // so that all are under way at once
+					time.Sleep(30 * time.Second) // keeps all requests in flight together
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nq")
 				}
 			}
 			h := l.twoPhysicals(hangsUpLater, slow, nil)
-			l.liveOf("web", "p").Died(time.Now(), time.Now()) // so that it does not die now: it closes
+			l.liveOf("web", "p").Died(time.Now(), time.Now()) // so that the closed connections do not count as a new crash
 			time.Sleep(time.Second)
 			site := l.toWeb("order q")
 			both := l.toWeb("order p q")
@@ -145,7 +147,7 @@ func TestRetryBudget(t *testing.T) {
 				case 502:
 					failed.Add(1)
 				default:
-					t.Errorf("answered %d", got.StatusCode)
+					t.Errorf("got %d", got.StatusCode)
 				}
 			}
 			h.SetSite(site)
@@ -159,14 +161,14 @@ func TestRetryBudget(t *testing.T) {
 			}
 			wg.Wait()
 			if int(ok.Load()) != tc.others+tc.again || int(failed.Load()) != tc.failing-tc.again {
-				t.Errorf("%d under way, %d fail: %d are answered and %d not, want %d to be sent again",
+				t.Errorf("%d in flight, %d failing: got %d successes and %d failures, want %d retries",
 					tc.others, tc.failing, ok.Load(), failed.Load(), tc.again)
 			}
 			synctest.Wait()
 			if n := h.retriesInFlight.Load(); n != 0 {
-				t.Errorf("%d count as sent again after all", n)
+				t.Errorf("got %d retries in flight at the end, want 0", n)
 			}
-			// It is free again.
+			// The retry budget is available again.
 			if got := l.get("/"); got.StatusCode != 200 {
 				t.Errorf("afterwards: %d", got.StatusCode)
 			}
@@ -174,7 +176,7 @@ func TestRetryBudget(t *testing.T) {
 	}
 }
 
-// dies answers nothing, and closes all connections at once when it is told to.
+// dies is a server that never responds and closes all its connections on command.
 type dies struct{ dead chan struct{} }
 
 func (d *dies) serve(_ int, _ net.Conn, r *bufio.Reader) {
@@ -184,8 +186,8 @@ func (d *dies) serve(_ int, _ net.Conn, r *bufio.Reader) {
 	}
 }
 
-// A browser asks for a page and all that belongs to it at once: when the member dies that has all of that, each request that may run
-// twice goes on elsewhere, be it the web server or the agent in front of it.
+// If a web server or its agent crashes during a burst of requests, every idempotent request is
+// retried on another member.
 func TestMemberCrashesDuringRequests(t *testing.T) {
 	for _, gets := range []int{16, 64} {
 		for _, behindAgent := range []bool{false, true} {
@@ -214,7 +216,7 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 				}
 				wg.Go(func() {
 					if got := l.send(sized("POST", 3)); got.StatusCode < 500 {
-						t.Errorf("what must not run twice: %d %q", got.StatusCode, got.body)
+						t.Errorf("non-idempotent request: got %d %q, want an error", got.StatusCode, got.body)
 					}
 				})
 				time.Sleep(time.Second)
@@ -222,14 +224,14 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 				wg.Wait()
 				synctest.Wait()
 				if n := h.retriesInFlight.Load(); n != 0 {
-					t.Errorf("%d count as sent again after all", n)
+					t.Errorf("got %d retries in flight at the end, want 0", n)
 				}
 			})
 		}
 	}
 }
 
-// A member that takes each request and closes the connection has not died: what it leaves to the others stays within the budget.
+// A member that closes every connection has not crashed, so its retries stay within the budget.
 func TestMemberThatClosesEachConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const waves, each = 9, 20
@@ -262,7 +264,8 @@ func hangsUpLater(_ int, _ net.Conn, r *bufio.Reader) {
 	}
 }
 
-// What was sent and not answered runs again only if that does no harm and all of the body is here.
+// A request that got no response is retried only if it is idempotent and its body is fully
+// buffered.
 func TestRetryOnAnotherMember(t *testing.T) {
 	chunked := func(method string, n int) string {
 		return fmt.Sprintf("%s / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n%x\n%s\n0\n\n", method, n, strings.Repeat("x", n))
@@ -300,7 +303,7 @@ func TestRetryOnAnotherMember(t *testing.T) {
 	}
 }
 
-// A member that never reads the request is given up, charged with it.
+// A member that never reads the request times out, which counts as its failure.
 func TestMemberThatNeverReads(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
@@ -329,7 +332,7 @@ func TestMemberThatNeverReads(t *testing.T) {
 	}
 }
 
-// A connection that was used before may end in the middle of a body that is streamed, or right behind it.
+// A reused connection may close during a streamed body or right after it.
 func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 	for _, method := range []string{"PUT", "POST"} {
 		for _, reads := range []int{0, 1, 70 << 10, 200 << 10} {
@@ -361,7 +364,8 @@ func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 	}
 }
 
-// A node of which three beats did not come is not waited for any longer; with what can go nowhere else, one that missed six.
+// The front stops waiting for a node after three missed heartbeats, or after six if the request
+// cannot be retried.
 func TestWaitEndsWhenBeatsStop(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
@@ -370,10 +374,10 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 		reason        string
 		from, to      time.Duration
 	}{
-		{"what may run twice goes on", request("GET", "/"), true, 200, "", 3 * time.Second, 5 * time.Second},
-		{"what must not ends, later", sized("POST", 3), true, 504, "silent", 6 * time.Second, 8 * time.Second},
-		{"so does a body that is too long to be kept", sized("PUT", 200<<10), true, 504, "silent", 6 * time.Second, 8 * time.Second},
-		{"a physical has no beat", sized("POST", 3), false, 504, "timeout", time.Minute, time.Minute},
+		{"an idempotent request is retried", request("GET", "/"), true, 200, "", 3 * time.Second, 5 * time.Second},
+		{"a non-idempotent request fails later", sized("POST", 3), true, 504, "silent", 6 * time.Second, 8 * time.Second},
+		{"a body too long to buffer fails later", sized("PUT", 200<<10), true, 504, "silent", 6 * time.Second, 8 * time.Second},
+		{"a static server has no heartbeats", sized("POST", 3), false, 504, "timeout", time.Minute, time.Minute},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			const nodeAddr = "10.0.0.2:80"
@@ -398,7 +402,8 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 	}
 }
 
-// All that was under way at a node whose host is gone goes on elsewhere, be it more than a fifth: and it is put last.
+// When a node's host dies, all its requests are retried regardless of the budget, and it is marked
+// unreachable.
 func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const nodeAddr = "10.0.0.2:80"
@@ -411,19 +416,20 @@ func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 		for range 20 {
 			wg.Go(func() {
 				if got := l.get("/"); got.StatusCode != 200 || got.body != "q" {
-					t.Errorf("%d %q, want q's answer", got.StatusCode, got.body)
+					t.Errorf("got %d %q, want q's answer", got.StatusCode, got.body)
 				}
 			})
 		}
 		wg.Wait()
 		synctest.Wait() // all connections are idle
 		if n := l.liveOf("web", "n"); n.Failed() != 20 || !n.Unreachable(time.Now()) {
-			t.Errorf("it failed %d, want 20; it is put last: %v", n.Failed(), n.Unreachable(time.Now()))
+			t.Errorf("got %d failures, want 20; unreachable: %v", n.Failed(), n.Unreachable(time.Now()))
 		}
 	})
 }
 
-// The total time-out holds in every phase, and is nobody's fault.
+// The total timeout applies in every phase. It is a member failure only if that member used all the
+// time.
 func TestTotalTimeout(t *testing.T) {
 	const total = 10 * time.Second
 	drips := func(_ int, c net.Conn, r *bufio.Reader) {
@@ -440,14 +446,14 @@ func TestTotalTimeout(t *testing.T) {
 	}
 	slowly := func(n int) string { return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", n) }
 	for _, tc := range []struct {
-		what, request string // a body is sent at a byte a second
+		what, request string // the body is sent at one byte per second
 		p             func(int, net.Conn, *bufio.Reader)
 		body          int
 		status        int
 		reason        string
-		failed        uint64 // if it was p that took the time, and nobody else
+		failed        uint64 // 1 if p alone used the time
 	}{
-		{"while the head is waited for", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", swallows, 0, 504, "total", 1},
+		{"while waiting for the response headers", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", swallows, 0, 504, "total", 1},
 		{"in the response's body", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", drips, 0, 200, "total", 0},
 		{"in a short body of the request", slowly(100), swallows, 100, 408, "slow", 0},
 		{"in a long body of the request", slowly(100 << 10), swallows, 100, 504, "total", 0},
@@ -484,20 +490,21 @@ func TestTotalTimeout(t *testing.T) {
 	}
 }
 
-// What TCP loses on the way of a new connection it sends again after a second. That fails no request, and is no fault of the member.
+// TCP retransmits a lost SYN after a second. One loss neither fails a request nor counts against
+// the member.
 func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		chain   string
-		lost    int // in a row, on the way to p
+		lost    int // consecutive lost SYNs to p
 		status  int
 		body    string
 		took    time.Duration
 		charged bool
 	}{
-		{"with another member, that one is asked", "order p q", 1, 200, "q", time.Second, false},
-		{"without one, the connection is waited for", "order p", 1, 200, "p", time.Second, false},
-		{"without one that answers", "order p dead", 9, 504, "", 2*time.Second + pool.LastResortDialTimeout, true},
+		{"another member is tried", "order p q", 1, 200, "q", time.Second, false},
+		{"the only member is waited for", "order p", 1, 200, "p", time.Second, false},
+		{"the other member is dead", "order p dead", 9, 504, "", 2*time.Second + pool.LastResortDialTimeout, true},
 		{"a host that is gone", "order p", 9, 504, "", time.Second + pool.LastResortDialTimeout, true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -521,7 +528,7 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 				got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi")
 				o := l.outcome()
 				if got.StatusCode != row.status || row.status == 200 && got.body != row.body || o.Took != row.took {
-					t.Errorf("%d %q after %v (%v), want %d %q after %v", got.StatusCode, got.body, o.Took, o.Err, row.status, row.body, row.took)
+					t.Errorf("got %d %q after %v (%v), want %d %q after %v", got.StatusCode, got.body, o.Took, o.Err, row.status, row.body, row.took)
 				}
 				if p := l.liveOf("web", "p"); p.Unreachable(time.Now()) != row.charged && row.chain != "order p dead" {
 					t.Errorf("unreachable: %v, want %v", p.Unreachable(time.Now()), row.charged)
@@ -531,7 +538,7 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	}
 }
 
-// A server that is busy may take long for the handshake of TLS, as it may for an answer. It is there, and nobody else is.
+// A busy server's TLS handshake may take as long as a response, if no other member is available.
 func TestTLSWithABusyServer(t *testing.T) {
 	for _, row := range []struct {
 		busy   time.Duration
@@ -543,10 +550,11 @@ func TestTLSWithABusyServer(t *testing.T) {
 			srv := &http.Server{Handler: named("fine"), ErrorLog: log.New(io.Discard, "", 0)}
 			ln := tls.NewListener(l.net.listen(addr), &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 				time.Sleep(row.busy)
-				return &tls.Config{Certificates: []tls.Certificate{cert}, MaxVersion: tls.VersionTLS12}, nil // in 1.3, both ends write at once, which a pipe does not take
+				return &tls.Config{Certificates: []tls.Certificate{cert}, MaxVersion: tls.VersionTLS12}, nil // in TLS 1.3 both ends write at once, which deadlocks a pipe
 			}})
 			go func() { _ = srv.Serve(ln) }()
-			// Not srv.Close: it holds a mutex while its close_notify waits for a reader, and who waits for that stops the clock.
+			// srv.Close would hold a mutex while close_notify waits for a reader, and a goroutine
+			// blocked on a mutex stops the fake clock.
 			t.Cleanup(func() { _ = ln.Close(); time.Sleep(row.busy) })
 			l.addPhysical("web", "p", "https://"+addr)
 			site := l.toWeb()

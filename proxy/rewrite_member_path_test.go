@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// The path in the URL of a physical stands before that of the request, whichever way it goes, and behind it what the route
-// makes of the path. Nodes have none.
+// The path in a static server's URL is prepended to the request path, after any rewrite by the
+// route. Nodes have no such path.
 func TestMemberPathIsPrepended(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -64,7 +64,7 @@ func TestMemberPathIsPrepended(t *testing.T) {
 			} {
 				got := l.send(req)
 				if got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET "+tc.want+"\nHost: example.com\n") {
-					t.Errorf("%s%s: answered %d\n%s", tc.what, how, got.StatusCode, got.body)
+					t.Errorf("%s%s: got %d\n%s", tc.what, how, got.StatusCode, got.body)
 				}
 				if o := l.outcome(); o.Member.Name != tc.member {
 					t.Errorf("%s%s: it went to %s", tc.what, how, o.Member.Name)
@@ -81,7 +81,7 @@ func TestMemberPathIsPrepended(t *testing.T) {
 	})
 }
 
-// A request that is repeated has the path of the member that it goes to then, not of the one before.
+// A retry uses the path prefix of the new member, not that of the previous one.
 func TestRetryUsesTheNextMembersPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -95,7 +95,7 @@ func TestRetryUsesTheNextMembersPath(t *testing.T) {
 			h.SetSite(l.toWeb(order))
 			got := l.get("/x")
 			if o := l.outcome(); got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET "+want+"\n") || o.Attempts != 2 {
-				t.Errorf("%s: answered %d after %d attempts\n%s", order, got.StatusCode, o.Attempts, got.body)
+				t.Errorf("%s: got %d after %d attempts\n%s", order, got.StatusCode, o.Attempts, got.body)
 			}
 		}
 	})
@@ -121,12 +121,12 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 			for _, member := range []string{"app", "plain"} {
 				want := tc.want
 				if member == "plain" {
-					want = 200 // above nothing
+					want = 200 // there is no prefix to escape from
 				}
 				h.SetSite(l.toWeb("order " + member))
 				got := l.get(tc.target)
 				if o := l.outcome(); got.StatusCode != want || (o.Reason == "readings") != (want == 400) {
-					t.Errorf("%s, at %s: answered %d, reason %q; want %d", tc.what, member, got.StatusCode, o.Reason, want)
+					t.Errorf("%s, at %s: got %d, reason %q; want %d", tc.what, member, got.StatusCode, o.Reason, want)
 				}
 				if e := h.Explain(Question{Target: tc.target}); (e.Status == 400) != (want == 400) || (e.Chosen == nil) != (want == 400) {
 					t.Errorf("%s, at %s: explained as %d, at %+v", tc.what, member, e.Status, e.Chosen)
@@ -136,7 +136,7 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 	})
 }
 
-// The client itself is sent to the path that it will find at the member.
+// A redirect to a member includes the member's path prefix.
 func TestRedirectToAMemberWithAPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -144,7 +144,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 		chain := l.chain("redirect other.example")
 		h := l.agent("front", frontAddr, &Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
 		if got := l.get("/../x"); got.StatusCode != 400 {
-			t.Errorf("a path that leads above it: answered %d, Location %q", got.StatusCode, got.Header.Get("Location"))
+			t.Errorf("a path that leads above it: got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
 		}
 		for _, tc := range []struct{ target, to, path string }{
 			{"/plain/x?y", "http://other.example/app/plain/x?y", "/app/plain/x"},
@@ -154,7 +154,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 				Route{Path: "/plain", Farm: "web", Chain: chain}, Route{Path: "/public", To: "/reports", Farm: "web", Chain: chain},
 			)})
 			if got := l.get(tc.target); got.StatusCode != 302 || got.Header.Get("Location") != tc.to {
-				t.Errorf("%s: answered %d, Location %q; want %q", tc.target, got.StatusCode, got.Header.Get("Location"), tc.to)
+				t.Errorf("%s: got %d, Location %q; want %q", tc.target, got.StatusCode, got.Header.Get("Location"), tc.to)
 			}
 			if e := h.Explain(Question{Target: tc.target}); e.Redirect != tc.to || e.To != tc.path {
 				t.Errorf("%s: explained as %q, path %q; want %q, %q", tc.target, e.Redirect, e.To, tc.to, tc.path)
@@ -215,7 +215,6 @@ func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 	})
 }
 
-// A member whose URL has a path costs no more than another one.
 func TestMembersPathAllocatesNothing(t *testing.T) {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
 	for _, tc := range []struct{ what, to, want string }{
@@ -250,7 +249,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 		wg.Go(func() { _ = srv.Serve(front) })
 		t.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 		p := newPlainClient(t, front.Addr().String())
-		info, _ := debug.ReadBuildInfo() // with -race a sync.Pool forgets things at random
+		info, _ := debug.ReadBuildInfo() // with -race, sync.Pool drops items at random
 		race := slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 		if n := testing.AllocsPerRun(1000, func() { p.get(t) }); n != 0 && !race {
 			t.Errorf("%s: a request allocates %v times", tc.what, n)

@@ -10,7 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// All fields of all responses of the route are mapped, and of any other only where the member was asked.
+// A route that rewrites the path maps all URL headers of its responses. Other routes map only URLs
+// that point to the member's own address.
 func TestResponseURLsAreRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -42,7 +43,7 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 		}
 		for _, name := range []string{"app1", "www1"} {
 			plain := answer.Clone()
-			if name == "app1" { // the server behind www1 was asked at another port
+			if name == "app1" { // the origin of www1 listens on another port
 				plain.Set("Location", "http://example.com/app/x")
 			}
 			h.SetSite(&Site{Routes: l.routes(
@@ -61,7 +62,7 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 	})
 }
 
-// What a trusted proxy says is the client's host, and scheme.
+// Rewritten URLs use the host and scheme that a trusted proxy reports.
 func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -74,7 +75,7 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 		l.agent("front", frontAddr, s)
 		for host, want := range map[string]string{
 			"shop.example:8443": "https://shop.example:8443/public/x",
-			"evil.example/a?b=": "https://example.com/public/x", // no host: that of the request
+			"evil.example/a?b=": "https://example.com/public/x", // an invalid host falls back to the request's Host
 		} {
 			got := l.get("/public/", "X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: https", "X-Forwarded-Host: "+host)
 			if to := got.Header.Get("Location"); to != want {
@@ -84,7 +85,8 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 	})
 }
 
-// Of two agents the one in front of the server knows both ends; without a route, and with one that rewrites, it is the same.
+// Redirects are mapped by the agent next to the server, which knows both addresses. This works
+// without a route and with a rewriting route.
 func TestRedirectsPointToTheProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
@@ -117,11 +119,11 @@ func TestRedirectsPointToTheProxy(t *testing.T) {
 				{"the port of the server", nil, "http://example.com:8080PATH", "http://example.com"},
 				{"its address", nil, "http://127.0.0.1:8080PATH", "http://example.com"},
 				{"a client with TLS", proxied, "http://example.com:8080PATH", "https://example.com"},
-				{"of which the server knows nothing", proxied, "http://example.comPATH", "https://example.com"},
+				{"a client with TLS, and a Location without a port", proxied, "http://example.comPATH", "https://example.com"},
 				{"and another host", append(proxied, "X-Forwarded-Host: shop.example:8443"), "http://example.com:8080PATH", "https://shop.example:8443"},
 				{"and a port", append(proxied, "X-Forwarded-Port: 8443"), "http://example.com:8080PATH", "https://example.com:8443"},
 				{"of the proxy's own", append(proxied, "X-Forwarded-Port: 80"), "http://example.com:8080PATH", "https://example.com"},
-				{"a move to https", nil, "https://example.comPATH", "https://example.com"},
+				{"a redirect to https", nil, "https://example.comPATH", "https://example.com"},
 			} {
 				answer = tc.answer
 				for _, path := range []string{"/docs", "/d", "/else"} {

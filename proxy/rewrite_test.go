@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// rewriting returns the route of such a path and To, made ready.
+// rewriting returns the compiled route for path and to.
 func rewriting(t testing.TB, path, to string) *Routes {
 	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: anyChain(t)}})
 	if err != nil {
@@ -31,22 +31,22 @@ func TestRewrittenPaths(t *testing.T) {
 		{"by the root", "/reports", "/", "/reports/x", "/x"},
 		{"at the root", "/", "/app", "/x", "/app/x"},
 		{"by itself", "/reports/", "/reports/", "/reports/x", "/reports/x"},
-		{"without a slash behind it", "/reports", "/app", "/reports", "/app"},
-		{"with one", "/reports", "/app", "/reports/", "/app/"},
-		{"slashes at the end of both do not count", "/reports/", "/app/", "/reports", "/app"},
-		{"nor that of one", "/reports", "/app/", "/reports/x", "/app/x"},
-		{"nor that of the other", "/reports/", "/app", "/reports/x", "/app/x"},
+		{"without a trailing slash", "/reports", "/app", "/reports", "/app"},
+		{"with a trailing slash", "/reports", "/app", "/reports/", "/app/"},
+		{"trailing slashes on both prefixes are ignored", "/reports/", "/app/", "/reports", "/app"},
+		{"a trailing slash on the target is ignored", "/reports", "/app/", "/reports/x", "/app/x"},
+		{"a trailing slash on the route's path is ignored", "/reports/", "/app", "/reports/x", "/app/x"},
 		{"the prefix alone, by the root", "/reports", "/", "/reports", "/"},
 		{"the root alone", "/", "/app", "/", "/app/"},
-		{"what is encoded stays so", "/r", "/app", "/r/a%2Fb%20c%2e%7E", "/app/a%2Fb%20c%2e%7E"},
+		{"percent-encoding is preserved", "/r", "/app", "/r/a%2Fb%20c%2e%7E", "/app/a%2Fb%20c%2e%7E"},
 		{"dot segments stay, too", "/r", "/app", "/r/a/./b/../c", "/app/a/./b/../c"},
-		{"and slashes", "/r", "/app", "/r//a///b/", "/app//a///b/"},
-		{"also right behind the prefix", "/r", "/app", "/r//", "/app//"},
+		{"repeated slashes are preserved", "/r", "/app", "/r//a///b/", "/app//a///b/"},
+		{"slashes right after the prefix are preserved", "/r", "/app", "/r//", "/app//"},
 		{"slashes before the prefix are gone with it", "/r", "/app", "///r/x", "/app/x"},
-		{"and within it", "/r/s", "/app", "/r//./s/x", "/app/x"},
+		{"slashes within the prefix are removed with it", "/r/s", "/app", "/r//./s/x", "/app/x"},
 		{"no path begins with two slashes", "/r", "/", "/r//evil.example/x", "/evil.example/x"},
-		{"nor behind a single dot", "/r", "/", "/r/.//x", "/x"},
-		{"nor at the root", "/", "/", "//x//y", "/x//y"},
+		{"no double slash after a dot segment", "/r", "/", "/r/.//x", "/x"},
+		{"no double slash at the root", "/", "/", "//x//y", "/x//y"},
 		{"slashes alone are one", "/r", "/", "/r//", "/"},
 		{"a prefix that is encoded without need", "/~joe", "/app", "/%7Ejoe/x", "/app/x"},
 		{"parameters of the prefix stay", "/r", "/app", "/r;jsessionid=1/x", "/app;jsessionid=1/x"},
@@ -62,16 +62,16 @@ func TestRewrittenPaths(t *testing.T) {
 		{"out of the prefix and back", "/r", "/app", "/r/../r/x", ""},
 		{"out of the root", "/", "/app", "/../secret", ""},
 		{"encoded", "/", "/app", "/%2e%2E/secret", ""},
-		{"behind something else", "/", "/app", "/a/../../app2", ""},
-		{"to those who take several slashes for one", "/", "/app", "/a//../../secret", ""},
-		{"to those to whom a backslash is a slash", "/", "/app", `/..\secret`, ""},
-		{"to those who decode slashes", "/", "/app", "/..%2fsecret", ""},
-		{"to those who decode backslashes", "/", "/app", "/x/..%5C..%5csecret", ""},
-		{"to those who cut parameters off", "/", "/app", "/..;a=b/secret", ""},
-		{"encoded ones, too", "/", "/app", "/..%3bx/secret", ""},
-		{"to those to whom an encoded slash is none", "/", "/app", "/a%2Fb/../../secret", ""},
-		{"to those who decode slashes behind a detour", "/", "/app", "/a%2Fb/../..%2Fsecret", ""},
-		{"to those to whom only some slashes are any", "/", "/app", `/a%2Fb\..\..\secret`, ""},
+		{"escape after another segment", "/", "/app", "/a/../../app2", ""},
+		{"escape if slashes are merged", "/", "/app", "/a//../../secret", ""},
+		{"escape if a backslash is a slash", "/", "/app", `/..\secret`, ""},
+		{"escape if slashes are decoded", "/", "/app", "/..%2fsecret", ""},
+		{"escape if backslashes are decoded", "/", "/app", "/x/..%5C..%5csecret", ""},
+		{"escape if parameters are removed", "/", "/app", "/..;a=b/secret", ""},
+		{"escape if encoded parameters are removed", "/", "/app", "/..%3bx/secret", ""},
+		{"escape if slashes stay encoded", "/", "/app", "/a%2Fb/../../secret", ""},
+		{"escape if slashes are decoded after dot segments", "/", "/app", "/a%2Fb/../..%2Fsecret", ""},
+		{"escape if only some separators count", "/", "/app", `/a%2Fb\..\..\secret`, ""},
 	} {
 		rs := rewriting(t, tc.path, tc.to)
 		rt := rs.all[0]
@@ -95,7 +95,8 @@ func TestRoutesThatCannotRewrite(t *testing.T) {
 	}
 }
 
-// mod_athena: a farm's host in a mapped URL is replaced by a member, the path is kept; a host that is no farm is untouched.
+// As in mod_athena, a farm name in a mapped URL is replaced by a member and the path is kept. Other
+// hosts are unchanged.
 func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -129,8 +130,8 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 	})
 }
 
-// All members get the other path: physicals, our own origin, and nodes over hops, who do not rewrite it once more, and to whom
-// it is proved.
+// Static servers, the local origin and nodes all receive the rewritten path. On a hop it is signed
+// and is not rewritten again.
 func TestRewritingForAllMembers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -165,7 +166,7 @@ func TestRewritingForAllMembers(t *testing.T) {
 				got := l.send(req)
 				o := l.outcome()
 				if got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET /app/a%2Fb?x=1\nHost: example.com\n") || o.Member.Name != name || o.Unproved != 0 {
-					t.Errorf("%s, at %s: answered %d by %s, %d not proved\n%s", what, name, got.StatusCode, o.Member.Name, o.Unproved, got.body)
+					t.Errorf("%s, at %s: got %d by %s, %d not proved\n%s", what, name, got.StatusCode, o.Member.Name, o.Unproved, got.body)
 				}
 			}
 		}
@@ -188,7 +189,7 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 			got := l.get(target)
 			o := l.outcome()
 			if got.StatusCode != want || (o.Reason == "readings") != (want == 400) {
-				t.Errorf("%s: answered %d, reason %q; want %d", target, got.StatusCode, o.Reason, want)
+				t.Errorf("%s: got %d, reason %q; want %d", target, got.StatusCode, o.Reason, want)
 			}
 			if e := h.Explain(Question{Target: target}); (e.Status == 400) != (want == 400) {
 				t.Errorf("%s is explained as %d", target, e.Status)
@@ -197,7 +198,8 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 	})
 }
 
-// The client itself is sent to the path that it will find there: another agent rewrites it, a physical does not.
+// A redirect to a static server has the rewritten path. A redirect to an agent does not, since that
+// agent rewrites it.
 func TestRedirectOfARouteThatRewrites(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -209,7 +211,7 @@ func TestRedirectOfARouteThatRewrites(t *testing.T) {
 				Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order "+name, "redirect other.example")},
 			)})
 			if got := l.get("/public/x?y"); got.StatusCode != 302 || got.Header.Get("Location") != want {
-				t.Errorf("%s: answered %d, Location %q, want %q", name, got.StatusCode, got.Header.Get("Location"), want)
+				t.Errorf("%s: got %d, Location %q, want %q", name, got.StatusCode, got.Header.Get("Location"), want)
 			}
 			if e := h.Explain(Question{Target: "/public/x?y"}); e.Redirect != want || e.To != "/app/x" {
 				t.Errorf("%s: explained as %q, path %q; want %q, /app/x", name, e.Redirect, e.To, want)
@@ -235,12 +237,12 @@ func TestClientIP(t *testing.T) {
 			head []string
 			want []string
 		}{
-			{"a client's own word", true, "app1", clientAddr, []string{"Client-IP: 1.2.3.4", "client_ip: 1.2.3.4"}, []string{clientAddr}},
-			{"no word of it", true, "app1", clientAddr, nil, []string{clientAddr}},
+			{"an untrusted client's header", true, "app1", clientAddr, []string{"Client-IP: 1.2.3.4", "client_ip: 1.2.3.4"}, []string{clientAddr}},
+			{"no header", true, "app1", clientAddr, nil, []string{clientAddr}},
 			{"a trusted proxy's", true, "app1", proxyAddr, []string{"Client-IP: 1.2.3.4", "X-Forwarded-For: 5.6.7.8"}, []string{"5.6.7.8"}},
 			{"over a hop", true, "www1", clientAddr, []string{"Client-IP: 1.2.3.4"}, []string{clientAddr}},
-			{"not asked for", false, "app1", clientAddr, []string{"Client-IP: 1.2.3.4"}, nil},
-			{"not asked for, of a trusted proxy", false, "app1", proxyAddr, []string{"Client-IP: 1.2.3.4"}, []string{"1.2.3.4"}},
+			{"disabled", false, "app1", clientAddr, []string{"Client-IP: 1.2.3.4"}, nil},
+			{"disabled, from a trusted proxy", false, "app1", proxyAddr, []string{"Client-IP: 1.2.3.4"}, []string{"1.2.3.4"}},
 		} {
 			s := l.toWeb("order " + tc.to)
 			s.ClientIP, s.Trusted = tc.on, []netip.Prefix{netip.MustParsePrefix(proxyAddr + "/32")}
@@ -253,7 +255,8 @@ func TestClientIP(t *testing.T) {
 	})
 }
 
-// Whatever a client sends, a member reads nothing above To: neither as it stands, nor normalised, nor with slashes merged.
+// No request reaches a path outside To, whether the member reads it raw, normalized or with slashes
+// merged.
 func FuzzRewrite(f *testing.F) {
 	routes := map[string]*Routes{}
 	for _, path := range []string{"/", "/reports", "/a|b/caf\u00e9"} {
@@ -289,7 +292,7 @@ func FuzzRewrite(f *testing.F) {
 				}
 			}
 			if !strings.HasSuffix(raw, strings.TrimPrefix(string(got), rt.to)) && rt.to != "" || strings.HasPrefix(string(got), "//") {
-				t.Errorf("%s: %q is %q, with something else behind the prefix", name, raw, got)
+				t.Errorf("%s: %q became %q: the part after the prefix changed", name, raw, got)
 			}
 		}
 	})

@@ -21,10 +21,10 @@ import (
 	"backhand/proxy"
 )
 
-// fenced are the places that routes and web servers know alike.
+// fenced lists the paths that both the routes and the web servers define.
 var fenced = []string{"/", "/app", "/intern", "/app/deep", "/~joe"}
 
-// readers are web servers, which say in X-Place which of them they take a path for.
+// readers are web servers that report in X-Place which location they matched.
 var readers = []struct {
 	name  string
 	start func(t *testing.T, h *lab.Host, addr netip.AddrPort)
@@ -53,7 +53,7 @@ func startApacheReader(slashes string) func(t *testing.T, h *lab.Host, addr neti
 	}
 }
 
-// plainly are paths as people and programs write them. Each must be served.
+// plainly lists ordinary paths, all of which must be served.
 var plainly = []string{
 	"/", "//", "//app", "/app//", "/app//x", "///app///x//", "/%61pp/x", "/%7Ejoe/", "/~joe", "/%7ejoe/a.html", "/app/./x", "/./app",
 	"/app/x/../y", "/app/a%2Fb", "/app/a%2fb/c", "/app/a%5Cb", "/app/a%20b", "/app/%C3%BC", "/app/%fc", "/app/a|b", "/app/[a]{b}", `/app/"a"`,
@@ -61,9 +61,9 @@ var plainly = []string{
 	"/app/%E2%82%AC", "/app/deep/%252F", "/app/.well-known/x", "/app/index.php/news", "/app/<a>",
 }
 
-// No path may lead to a route and be taken, by a web server behind it, for what another route has. What is refused for that must
-// be worth it: a path that people write is not. Parameters are left away where a route's path ends: by those Java servlets find
-// their place, and these servers do not.
+// A web server must never resolve a path to the location of a route other than the one that
+// matched. Ordinary paths must not be rejected to achieve this. Path parameters at the end of a
+// route's path are not tested: Java servlets strip them, but these servers do not.
 func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
 	explain := explainerOf(t, fenced)
@@ -98,7 +98,7 @@ func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 					continue
 				}
 				status, place := ask(p)
-				if place == "" && status >= 400 { // it is refused there before it has a place
+				if place == "" && status >= 400 { // the server rejects it before matching a location
 					continue
 				}
 				if place != e.Route {
@@ -134,7 +134,7 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 	return func(path string) proxy.Explanation { return h.Explain(proxy.Question{Host: "a", Target: path}) }
 }
 
-// asker returns what asks a web server for a path as it stands, and returns the status and X-Place.
+// asker returns a function that requests a raw path and returns the status and X-Place.
 func asker(t *testing.T, h *lab.Host, addr string) func(path string) (status int, place string) {
 	var conn net.Conn
 	var in *bufio.Reader

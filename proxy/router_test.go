@@ -56,11 +56,11 @@ func TestFindRoute(t *testing.T) {
 		"version":  {Path: "/app;v=1"},
 	})
 	for _, tc := range []struct{ what, host, path, want string }{
-		{"the root takes what nobody else does", "x", "/else", "root"},
+		{"the root is the default", "x", "/else", "root"},
 		{"a prefix", "x", "/app/x", "app"},
 		{"the prefix itself", "x", "/app", "app"},
 		{"whole segments only", "x", "/apple", "root"},
-		{"an encoded slash is no border", "x", "/app%2Fdeep", "root"},
+		{"an encoded slash is not a separator", "x", "/app%2Fdeep", "root"},
 		{"the longest prefix wins", "x", "/app/deep/x", "deep"},
 		{"a slash at the end does not count", "x", "/app/deep", "deep"},
 		{"a file pattern beats none", "x", "/app/a.php", "php"},
@@ -71,18 +71,18 @@ func TestFindRoute(t *testing.T) {
 		{"a host beats a longer path", "shop.example", "/app/deep", "shop"},
 		{"host and path", "shop.example", "/app/cart/1", "shop-app"},
 		{"case of a host does not count", "SHOP.EXAMPLE", "/", "shop"},
-		{"nor does its port", "shop.example:8080", "/", "shop"},
-		{"nor a dot at its end", "shop.example.", "/", "shop"},
+		{"the host's port is ignored", "shop.example:8080", "/", "shop"},
+		{"a trailing dot in the host is ignored", "shop.example.", "/", "shop"},
 		{"a second host", "shop.test", "/", "shop"},
 		{"IPv6", "[2001:db8::1]:80", "/", "six"},
 		{"IPv6 in another form", "[2001:DB8:0:0::1]", "/", "six"},
 		{"a pattern is encoded as paths are", "x", "/files/%c3%bcber%20uns.pdf", "odd"},
-		{"and decoded, and keeps its meaning", "x", "/files/%7Eb1.txt", "odd"},
-		{"an encoded asterisk is one", "x", "/files/*", "odd"},
-		{"and no other name", "x", "/files/a", "root"},
+		{"a decoded pattern keeps its meaning", "x", "/files/%7Eb1.txt", "odd"},
+		{"an encoded asterisk is literal", "x", "/files/*", "odd"},
+		{"an encoded asterisk is not a wildcard", "x", "/files/a", "root"},
 		{"parameters do not count", "x", "/app;v=2/x;y", "app"},
-		{"nor in a file's name", "x", "/app/a.php;jsessionid=1", "php"},
-		{"but where a route speaks of them", "x", "/app;v=1/x", "version"},
+		{"parameters in a file name are ignored", "x", "/app/a.php;jsessionid=1", "php"},
+		{"parameters count if the route has them", "x", "/app;v=1/x", "version"},
 		{"letters beyond ASCII are encoded", "x", "/caf%C3%A9/1", "cafe"},
 		{"no host at all", "", "/app", "app"},
 	} {
@@ -100,7 +100,7 @@ func TestFindNoRoute(t *testing.T) {
 		}
 	}
 	if routeOf(nil, "x", "/") != nil {
-		t.Error("no routes at all have a route")
+		t.Error("an empty route table returned a route")
 	}
 }
 
@@ -109,13 +109,13 @@ func TestNewRoutesReportsEveryError(t *testing.T) {
 	for _, tc := range []struct {
 		what string
 		list []Route
-		want []string // in the error; none: no error
+		want []string // substrings of the error; empty for success
 	}{
 		{"equal host and path", []Route{{Path: "/a", Farm: "x", Chain: c}, {Path: "/a/", Farm: "y", Chain: c}}, []string{"another route has the same"}},
 		{"equal in one of the hosts", []Route{{Host: []string{"a", "b"}, Farm: "x", Chain: c}, {Host: []string{"B:80"}, Farm: "y", Chain: c}}, []string{`host "b"`}},
 		{"equal in one of the files", []Route{{Files: []string{"*.a", "*.b"}, Farm: "x", Chain: c}, {Files: []string{"*.b"}, Farm: "y", Chain: c}}, []string{`file "*.b"`}},
 		{"other files", []Route{{Files: []string{"*.a"}, Farm: "x", Chain: c}, {Files: []string{"*.b"}, Farm: "y", Chain: c}, {Farm: "z", Chain: c}}, nil},
-		{"all mistakes at once", []Route{
+		{"all errors at once", []Route{
 			{Path: "a", Farm: "x", Chain: c},
 			{Path: "/b", Files: []string{"[", "a/b"}, Farm: "x", Chain: c},
 			{Path: "/c", Farm: "a b"},
@@ -147,7 +147,8 @@ func TestFindAllocatesNothing(t *testing.T) {
 	}
 }
 
-// What is fenced off must stay so behind a server that reads a path in several steps, and behind two that read it one after the other.
+// Access rules must hold if a server decodes a path in several steps, or if two servers decode it
+// in turn.
 func TestPathsAmbiguousAfterSeveralDecodingSteps(t *testing.T) {
 	s := newSite(&Site{Routes: testRoutes(t, map[string]Route{"root": {Path: "/"}, "intern": {Path: "/intern"}})})
 	for path, want := range map[string]string{
@@ -188,7 +189,7 @@ func BenchmarkPath(b *testing.B) {
 	}
 }
 
-// parts are what paths are made of that lead around fences, or would like to.
+// parts are path fragments for attempts to bypass access rules.
 var parts = []string{
 	"/app", "/app", "/intern", "/none", "/backhand", "/x", "/a.php", "/", "/", "/.", "/..", "/..", "/%2e%2E", "/..;", "/;a", "/app;a=b",
 	"%2F", "%2f..", `\`, "%5c", "/%61pp", "/a%70p%2F", "/~joe", "/%7Ejoe", "/caf%c3%a9", "|", `"`, "[", "%25", "%3b", "%", "#", "\xe9",
@@ -206,7 +207,8 @@ func somePath(r *rand.Rand) string {
 	return s
 }
 
-// Whatever is asked for, Explain tells what becomes of the request: the same route, farm, member, and the same refusal.
+// For any request, Explain reports the same route, farm, member and rejection as a real request
+// gets.
 func TestExplainAgreesWithRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -255,10 +257,10 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 			}
 			answered := o.Reason != ""
 			if answered != (e.Status != 0) || answered && e.Status != got.StatusCode {
-				t.Errorf("%s is answered by %d (%s); explained as %d", what, got.StatusCode, o.Reason, e.Status)
+				t.Errorf("%s got %d (%s); explained as %d", what, got.StatusCode, o.Reason, e.Status)
 			}
 			if got.StatusCode >= 400 && strings.TrimSpace(withoutRequestID(got.body)) != e.Answer {
-				t.Errorf("%s is answered by %q; explained as %q", what, got.body, e.Answer)
+				t.Errorf("%s got %q; explained as %q", what, got.body, e.Answer)
 			}
 			if to := got.Header.Get("Location"); to != e.Redirect {
 				t.Errorf("%s is sent to %q; explained as %q", what, to, e.Redirect)
@@ -318,7 +320,7 @@ func TestSpellingsInTheManual(t *testing.T) {
 	})
 }
 
-// The status page knows only its own path, and finds there whatever was asked for, however it was spelt.
+// The status page receives its configured path prefix, however the client spelled it.
 func TestStatusPageSeesItsOwnPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

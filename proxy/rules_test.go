@@ -17,7 +17,7 @@ import (
 
 const (
 	usersFile = "internal/htpasswd/testdata/users"
-	tlsProxy  = "10.9.0.1" // that is trusted
+	tlsProxy  = "10.9.0.1" // a trusted proxy
 )
 
 func networks(s string) []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix(s)} }
@@ -37,7 +37,8 @@ func (l *lab) ruledSite(list ...Route) *Site {
 	}
 }
 
-// withHop runs a front with that site, and behind it a node with the same one, whose origin serves the farm web.
+// withHop starts a front and a member agent, both with site s. The member's origin serves the farm
+// web.
 func (l *lab) withHop(s *Site, web http.HandlerFunc) *Handler {
 	l.addNode("front", frontAddr)
 	l.addNode("a", "10.0.0.2:80", "web")
@@ -48,12 +49,12 @@ func (l *lab) withHop(s *Site, web http.HandlerFunc) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// secure is a GET that came to a trusted proxy by https.
+// secure sends a GET as a trusted proxy that received it over https.
 func (l *lab) secure(client, target string, fields ...string) reply {
 	return l.sendTo(frontAddr, tlsProxy, request("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
 }
 
-// explaining returns a handler that is only asked.
+// explaining returns a handler that is only used for Explain.
 func explaining(t testing.TB, list ...Route) *Handler {
 	rs, err := NewRoutes(list)
 	if err != nil {
@@ -86,25 +87,25 @@ func TestOrderOfRoutes(t *testing.T) {
 	h := explaining(t, list...)
 	for _, tc := range []struct{ what, host, target, want string }{
 		{"the port goes before the host", "shop.example.com:8448", "/cart", "port"},
-		{"what it leaves is for the others", "x:8448", "/deep", "deep"},
+		{"other requests on that port use the other routes", "x:8448", "/deep", "deep"},
 		{"a host before a pattern", "shop.example.com", "/cart", "shop"},
 		{"a pattern before a longer path", "shop.example.com", "/deep", "below"},
 		{"at any depth", "A.b.example.com.", "/", "below"},
 		{"the longer pattern", "a.eu.example.com", "/", "further"},
 		{"not for the domain itself", "example.com", "/", "root"},
-		{"nor for one that ends alike", "badexample.com", "/", "root"},
+		{"not for a domain with the same suffix", "badexample.com", "/", "root"},
 		{"a path before files and conditions", "x", "/deep/a.php?a=1", "deep"},
 		{"files before conditions", "x", "/a.php?a=1", "php"},
 		{"conditions in their order", "x", "/?b=1&a=1", "first"},
-		{"also one that refuses", "x", "/?bot=1&b=1", "second"},
-		{"which goes before longer paths", "x", "/deep?bot=1&b=1", "robots"},
-		{"and before files", "x", "/a.php?%62ot=1", "robots"},
-		{"as files that are refused do", "x", "/deep/config.php", "config"},
-		{"other answers do not", "x", "/deep?ping=1", "deep"},
+		{"a rejecting condition keeps its order", "x", "/?bot=1&b=1", "second"},
+		{"a rejecting condition precedes longer paths", "x", "/deep?bot=1&b=1", "robots"},
+		{"a rejecting condition precedes file patterns", "x", "/a.php?%62ot=1", "robots"},
+		{"a rejecting file pattern precedes longer paths", "x", "/deep/config.php", "config"},
+		{"other fixed responses do not precede longer paths", "x", "/deep?ping=1", "deep"},
 		{"a condition reads the path as routes do", "x", "//a/%73ecret;x", "robots"},
-		{"an argument as PHP does", "x", "/?q=%;a+%62", "robots"},
-		{"and as Perl does", "x", "/?c=1;bot=1", "robots"},
-		{"the path in all its readings", "x", "/a%2Fsecret", ""},
+		{"a query argument as PHP parses it", "x", "/?q=%;a+%62", "robots"},
+		{"a query argument as Perl parses it", "x", "/?c=1;bot=1", "robots"},
+		{"every interpretation of the path", "x", "/a%2Fsecret", ""},
 	} {
 		if e := h.Explain(Question{Scheme: "http", Host: tc.host, Target: tc.target, RouteOnly: true}); e.Route != tc.want {
 			t.Errorf("%s: %s%s takes %q, want %q", tc.what, tc.host, tc.target, e.Route, tc.want)
@@ -154,7 +155,7 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := l.ruledSite(Route{Path: "/a", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"}, Route{Path: "/plain", Listen: []uint16{80}, Farm: "web"})
 		s.Listeners[0].ToHTTPS, s.HTTPSPort = true, 8443
-		l.withHop(s, echo) // whose listener would do the same to the hop
+		l.withHop(s, echo) // the member's listener must not redirect the hop
 		for _, tc := range []struct {
 			what string
 			got  reply
@@ -162,13 +163,13 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 		}{
 			{"a client", l.get("/a/%7e?b"), "308 https://example.com:8443/a/%7e?b"},
 			{"without a route", l.get("/b"), "308 https://example.com:8443/b"},
-			{"that says https itself", l.get("/a", "X-Forwarded-Proto: https"), "308 https://example.com:8443/a"},
+			{"an untrusted client that claims https", l.get("/a", "X-Forwarded-Proto: https"), "308 https://example.com:8443/a"},
 			{"by address", l.send("GET /a HTTP/1.1\nHost: [::1]:80\n\n"), "308 https://[::1]:8443/a"},
 			{"without a host", l.send("GET /a HTTP/1.0\n\n"), "400 "},
 			{"a trusted proxy says https", l.secure(clientAddr, "/a"), "200 "},
-			{"the map", l.get("/backhand/"), "200 "},
+			{"the status page", l.get("/backhand/"), "200 "},
 			{"a challenge", l.get("/.well-known/acme-challenge/abc"), "200 "},
-			{"what only begins as one", l.get("/.well-known/acme-challenge/../x"), "308 https://example.com:8443/.well-known/acme-challenge/../x"},
+			{"a path that only starts like a challenge", l.get("/.well-known/acme-challenge/../x"), "308 https://example.com:8443/.well-known/acme-challenge/../x"},
 			{"a route that names the port", l.get("/plain"), "200 "},
 		} {
 			if got := fmt.Sprint(tc.got.StatusCode, " ", tc.got.Header.Get("Location")); got != tc.want {
@@ -213,7 +214,7 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 			"X-Id": id, "X-Sum": "1", "X-All": clientAddr + " POST http example.com 80 /%0d%0a?q=%0A %0A %22 theirs",
 		} {
 			if got := strings.Join(field(r.body, name), "|"); got != want {
-				t.Errorf("the origin reads %s: %q, want %q", name, got, want)
+				t.Errorf("the origin received %s: %q, want %q", name, got, want)
 			}
 		}
 		if strings.Contains(r.body, "root") || len(id) != 32 {
@@ -223,12 +224,12 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 			"Server": "", "Via": "", "Vary": "A|B", "X-Id": id, "X-By": "a", "Set-Cookie": "a=1; Secure|b=2; Secure", "Location": "http://example.com/next",
 		} {
 			if got := strings.Join(r.Header[name], "|"); got != want {
-				t.Errorf("the client reads %s: %q, want %q", name, got, want)
+				t.Errorf("the client received %s: %q, want %q", name, got, want)
 			}
 		}
 		for target, want := range map[string]string{"/no": "403 B", "/moved": "308 B", "/idle": "503 B", "/a b": "400 B", "/backhand/": "200 "} {
 			if r := l.get(target); fmt.Sprint(r.StatusCode, " ", r.Header.Get("Vary")) != want || target == "/no" && r.body != "" {
-				t.Errorf("%s: %d %v %q, want %s", target, r.StatusCode, r.Header, r.body, want)
+				t.Errorf("%s: got %d %v %q, want %s", target, r.StatusCode, r.Header, r.body, want)
 			}
 		}
 	})
@@ -243,11 +244,11 @@ func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 			Route{Path: "/admin/open", Rules: Rules{Allow: networks("0.0.0.0/0")}},
 		), echo)
 		for _, tc := range []struct{ what, from, target, want string }{
-			{"it takes farm and path", clientAddr, "/admin/upload", "200 GET /app/upload"},
-			{"and the guards, which a whole port's do not replace", "192.1.1.1", "/admin/upload", "403"},
-			{"a longer path's do", "192.1.1.1", "/admin/open", "200 GET /app/open"},
-			{"the port's hold besides", "10.1.1.1", "/admin/open", "403"},
-			{"with nothing below there is no route", clientAddr, "/", "404"},
+			{"inherits the farm and the path", clientAddr, "/admin/upload", "200 GET /app/upload"},
+			{"inherits access rules despite a port-wide rule", "192.1.1.1", "/admin/upload", "403"},
+			{"a longer path's rules replace them", "192.1.1.1", "/admin/open", "200 GET /app/open"},
+			{"port-wide rules still apply", "10.1.1.1", "/admin/open", "403"},
+			{"no route with a farm matches", clientAddr, "/", "404"},
 		} {
 			if r := l.secure(tc.from, tc.target); !strings.HasPrefix(fmt.Sprint(r.StatusCode, " ", r.body), tc.want) {
 				t.Errorf("%s: %d %s, want %s", tc.what, r.StatusCode, r.body, tc.want)
@@ -256,7 +257,7 @@ func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	})
 }
 
-// noTermsProof signs all but terms.
+// noTermsProof signs everything except the route limits.
 type noTermsProof struct{ Proof }
 
 func (p noTermsProof) Append(dst []byte, c *Claim) []byte {
@@ -275,7 +276,7 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 	}{
 		{"without keys", nil, []int{200, 200, 413, 504, 413, 413}},
 		{"with keys", map[string]Proof{"front": keyed, "a": keyed}, []int{200, 200, 413, 504, 413, 413}},
-		{"unproved, the node keeps to its own", map[string]Proof{"front": noTermsProof{keyed}, "a": keyed}, []int{413, 504, 413, 504, 413, 413}},
+		{"the node ignores unsigned limits", map[string]Proof{"front": noTermsProof{keyed}, "a": keyed}, []int{413, 504, 413, 504, 413, 413}},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			s := l.ruledSite(Route{Farm: "web"}, Route{Path: "/more", Rules: Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
@@ -283,7 +284,7 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 			s.MaxBody, s.ResponseHead, l.proofs = 4, time.Second, tc.proofs
 			l.withHop(s, func(_ http.ResponseWriter, r *http.Request) {
 				if r.Header.Get(hop.HeaderTerms) != "" {
-					t.Error("the origin is told the terms")
+					t.Error("the origin received the route limits header")
 				}
 				if r.URL.Query().Has("slow") {
 					time.Sleep(2 * time.Second)
@@ -333,13 +334,13 @@ func TestRouteRateLimit(t *testing.T) {
 		want("another client of that proxy", l.secure("192.0.2.8", "/login"), 200, "")
 		h.SetSite(site())
 		for i := range 40 {
-			want("after a reload, and in another's name", l.get("/login", fmt.Sprint("X-Forwarded-For: 10.1.1.", i)), 429, "10")
+			want("after a reload, with a forged address", l.get("/login", fmt.Sprint("X-Forwarded-For: 10.1.1.", i)), 429, "10")
 		}
 		if f := h.Findings(); len(f) != 1 || !strings.Contains(f[0].Text, clientAddr) {
 			t.Errorf("the findings are %v", f)
 		}
 		time.Sleep(10 * time.Second)
-		want("when it was told", l.get("/login"), 200, "")
+		want("after Retry-After", l.get("/login"), 200, "")
 	})
 }
 
@@ -355,14 +356,14 @@ func TestBasicAuthForRoutesAndStatusPage(t *testing.T) {
 				got  reply
 				want int
 			}{
-				"the password":        {l.secure("10.1.1.1", path, right), 200},
-				"none":                {l.secure("10.1.1.1", path), 401},
-				"a wrong one":         {l.secure("10.1.1.1", path, basic("sha1", "x")), 401},
-				"two":                 {l.secure("10.1.1.1", path, basic("root", "x"), right), 401},
-				"from outside":        {l.secure(clientAddr, path, right), 403},
-				"a guess from there":  {l.secure(clientAddr, path, basic("sha1", "x")), 403},
-				"over plain http":     {l.sendTo(frontAddr, "10.1.1.1", request("GET", path, right)), 403},
-				"not asked for there": {l.sendTo(frontAddr, "10.1.1.1", request("GET", path)), 403},
+				"the password":                 {l.secure("10.1.1.1", path, right), 200},
+				"none":                         {l.secure("10.1.1.1", path), 401},
+				"a wrong one":                  {l.secure("10.1.1.1", path, basic("sha1", "x")), 401},
+				"two":                          {l.secure("10.1.1.1", path, basic("root", "x"), right), 401},
+				"from outside":                 {l.secure(clientAddr, path, right), 403},
+				"a guess from there":           {l.secure(clientAddr, path, basic("sha1", "x")), 403},
+				"over plain http":              {l.sendTo(frontAddr, "10.1.1.1", request("GET", path, right)), 403},
+				"no challenge over plain http": {l.sendTo(frontAddr, "10.1.1.1", request("GET", path)), 403},
 			} {
 				if r := tc.got; r.StatusCode != tc.want || (r.Header.Get("WWW-Authenticate") != "") != (tc.want == 401) {
 					t.Errorf("%s, %s: %d %v, want %d", path, what, r.StatusCode, r.Header, tc.want)

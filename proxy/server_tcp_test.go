@@ -20,7 +20,8 @@ import (
 	"backhand/proxy/internal/proxyprotocol"
 )
 
-// keyPair is a certificate for example.com and 127.0.0.1, and a client's configuration that believes it.
+// keyPair returns a server configuration for example.com and 127.0.0.1, and a client configuration
+// that trusts it.
 func keyPair(t *testing.T) (server, client *tls.Config) {
 	t.Helper()
 	s := httptest.NewUnstartedServer(nil)
@@ -44,7 +45,8 @@ func overTCP(t *testing.T, cfg ServerConfig) (st *stand, addr string) {
 	return st, ln.Addr().String()
 }
 
-// sayHow has requests over HTTP/2, and those for pages, answered by what is known of them.
+// sayHow makes HTTP/2 requests and local pages respond with their protocol, path, TLS state and
+// client.
 func (st *stand) sayHow() {
 	const how = "%s %s tls=%v from %s"
 	st.s.serveStream = func(x *exchange, f downstream, a *connInfo) {
@@ -106,7 +108,7 @@ func TestProtocolsOverTCP(t *testing.T) {
 					got += " " + string(b)
 				}
 				if got != c.want || err != nil {
-					t.Errorf("%q, %v, want %q", got, err, c.want)
+					t.Errorf("got %q, %v, want %q", got, err, c.want)
 				}
 			}
 		})
@@ -123,7 +125,7 @@ func TestPlainHTTPOnTLSPortGetsAnError(t *testing.T) {
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if res.StatusCode != http.StatusBadRequest || !strings.Contains(string(b), "https://") || err != nil {
-		t.Errorf("answered %d, %q, %v", res.StatusCode, b, err)
+		t.Errorf("got %d, %q, %v", res.StatusCode, b, err)
 	}
 	if n := st.s.Stats().BadTLS; n != 1 {
 		t.Errorf("%d bad handshakes are counted", n)
@@ -148,7 +150,7 @@ func TestPROXYHeaderBeforeTLS(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if b, _ := io.ReadAll(res.Body); !strings.HasSuffix(string(b), "from 198.51.100.1") {
-		t.Errorf("answered %q", b)
+		t.Errorf("got %q", b)
 	}
 }
 
@@ -192,7 +194,7 @@ func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 		}
 		defer c.Close()
 		_, _ = io.WriteString(c, strings.ReplaceAll(anyRequest, "\n", "\r\n"))
-		_, _ = http.ReadResponse(bufio.NewReader(c), nil) // a ticket comes with it
+		_, _ = http.ReadResponse(bufio.NewReader(c), nil) // also receives the session ticket
 		return c.ConnectionState().DidResume
 	}
 	resumed()
@@ -202,7 +204,8 @@ func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 	}
 }
 
-// Clients that know only HTTP/1.0 say so, and are served, pages too; who wants another protocol is refused, as by nginx.
+// Clients that offer only HTTP/1.0 by ALPN are served, including local pages. Unknown protocols are
+// rejected, as in nginx.
 func TestALPN(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
 	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Site{Status: named("status"), StatusPath: "/backhand/"})
@@ -241,7 +244,8 @@ func TestALPN(t *testing.T) {
 	}
 }
 
-// A certificate is chosen by the address that the client knows, which a proxy in front names.
+// The certificate is chosen by the address that the client connected to, which a PROXY header may
+// supply.
 func TestAddressThatACertificateIsFor(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
 	asked := make(chan string, 2)

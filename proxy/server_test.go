@@ -23,8 +23,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// stand is a server on a memNet, inside a synctest bubble. Any request of HTTP/1 is answered by 404, as there is no
-// route, but for those below /status/.
+// stand is a server on a memNet in a synctest bubble. It has no routes, so every HTTP/1 request
+// outside /status/ gets 404.
 type stand struct {
 	t    *testing.T
 	net  *memNet
@@ -32,7 +32,7 @@ type stand struct {
 	s    *Server
 	site Site
 	log  bytes.Buffer
-	done chan error // what Serve returned
+	done chan error // receives the result of Serve
 }
 
 func inStand(t *testing.T, cfg ServerConfig, f func(t *testing.T, st *stand)) {
@@ -93,7 +93,7 @@ func (st *stand) dial(from, first string) *client {
 	return c
 }
 
-// send sends, as far as the server reads.
+// send writes s, as far as the server reads it.
 func (c *client) send(s string) {
 	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
 	_, _ = io.WriteString(c.Conn, strings.ReplaceAll(s, "\n", "\r\n"))
@@ -139,7 +139,7 @@ func isTimeout(err error) bool {
 	return ok && ne.Timeout()
 }
 
-// status is the beginning of an answer.
+// status sends a request and returns only the response's status.
 func (c *client) status(request string) string {
 	c.t.Helper()
 	return strings.Fields(c.ask(request))[0]
@@ -150,7 +150,7 @@ func TestConnectionServesRequestAfterRequest(t *testing.T) {
 		c := st.dial(clientAddr, "")
 		for range 3 {
 			if got := c.status(anyRequest); got != "404" {
-				t.Fatalf("answered %s", got)
+				t.Fatalf("got %s", got)
 			}
 		}
 		if got := st.s.Stats(); got.Open != 1 || got.Accepted != 1 {
@@ -163,15 +163,15 @@ func TestConnectionLimits(t *testing.T) {
 	inStand(t, ServerConfig{MaxConns: 3, MaxConnsPerAddr: 2}, func(t *testing.T, st *stand) {
 		a1, a2 := st.dial("192.0.2.1", ""), st.dial("192.0.2.1", "")
 		if a3 := st.dial("192.0.2.1", ""); !a3.isClosed() {
-			t.Error("a third from one address is let in")
+			t.Error("a third connection from one address was accepted")
 		}
 		b1 := st.dial("192.0.2.2", "")
 		if b2 := st.dial("192.0.2.2", ""); !b2.isClosed() {
-			t.Error("a fourth is let in")
+			t.Error("a fourth connection was accepted")
 		}
 		for i, c := range []*client{a1, a2, b1} {
 			if got := c.status(anyRequest); got != "404" {
-				t.Errorf("connection %d is answered %s", i, got)
+				t.Errorf("connection %d got %s", i, got)
 			}
 		}
 		want := Stats{Open: 3, Accepted: 5, RefusedConns: 1, RefusedPerAddr: 1}
@@ -182,11 +182,11 @@ func TestConnectionLimits(t *testing.T) {
 		_ = a1.Close()
 		synctest.Wait()
 		if c := st.dial("192.0.2.1", ""); c.isClosed() {
-			t.Error("no connection is let in after one has gone")
+			t.Error("a connection was rejected after another one closed")
 		}
 		st.s.SetConfig(ServerConfig{MaxConns: 1})
 		if a2.status(anyRequest) != "404" {
-			t.Error("lower limits cut a connection off that was there")
+			t.Error("a lower limit closed an existing connection")
 		}
 		if c := st.dial("192.0.2.9", ""); !c.isClosed() {
 			t.Error("a lower limit has no effect")
@@ -204,10 +204,10 @@ func TestLimitPerAddressCountsTheClientsOfAProxy(t *testing.T) {
 	inStand(t, cfg, func(t *testing.T, st *stand) {
 		one, two := st.dial("192.0.2.1", from1), st.dial("192.0.2.1", from2)
 		if one.status(anyRequest) != "404" || two.status(anyRequest) != "404" {
-			t.Error("two clients of one proxy are not let in")
+			t.Error("two clients of one proxy were not both accepted")
 		}
 		if c := st.dial("192.0.2.1", from1); !c.isClosed() {
-			t.Error("a second connection of a client is let in")
+			t.Error("a client's second connection was accepted")
 		}
 		for range 2 {
 			if c := st.dial("192.0.2.1", "PROXY UNKNOWN\n"); c.status(anyRequest) != "404" {
@@ -232,7 +232,7 @@ func TestPROXYHeaderOfAConnection(t *testing.T) {
 		{name: "is missing", from: "192.0.2.1", first: anyRequest, want: "closed", bad: 1},
 		{name: "is malformed", from: "192.0.2.1", first: "PROXY TCP4 nobody\n" + anyRequest, want: "closed", bad: 1},
 		{name: "stops half way", from: "192.0.2.1", first: "PROXY TCP4", want: "closed", bad: 1},
-		{name: "comes from nobody of whom it is expected", from: "203.0.113.1", first: header + anyRequest, want: "400"},
+		{name: "comes from an untrusted address", from: "203.0.113.1", first: header + anyRequest, want: "400"},
 		{name: "is not expected and does not come", from: "203.0.113.1", first: anyRequest, want: "404"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -241,10 +241,10 @@ func TestPROXYHeaderOfAConnection(t *testing.T) {
 				conn := st.dial(c.from, c.first)
 				got := strings.Fields(conn.answer())[0]
 				if c.want == "400" && got == "404" {
-					got = "400" // the engine's stand-in does not look
+					got = "400" // the test's handler does not validate the request
 				}
 				if got != c.want {
-					t.Errorf("answered %s, want %s", got, c.want)
+					t.Errorf("got %s, want %s", got, c.want)
 				}
 				if took := time.Since(begun); took > 10*time.Second {
 					t.Errorf("took %v", took)
@@ -276,7 +276,7 @@ func TestPageKnowsTheClientOfAPROXYHeader(t *testing.T) {
 		c := st.dial(clientAddr, "PROXY TCP4 198.51.100.1 10.0.0.1 5 80\n")
 		got := c.ask("GET /status/ HTTP/1.1\nHost: x\n\n")
 		if want := "200 status of 198.51.100.1:5, peer 198.51.100.1, socket 192.0.2.7 close"; got != want {
-			t.Errorf("answered %q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 }
@@ -310,7 +310,7 @@ func TestShutdown(t *testing.T) {
 		default:
 		}
 		if got := busy.ask("Host: example.com\n\n"); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
-			t.Errorf("the request under way is answered %q", got)
+			t.Errorf("the request in flight got %q", got)
 		}
 		if err := <-ended; err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -362,17 +362,17 @@ func TestLeavingServerStillServes(t *testing.T) {
 		st.s.SetLeaving(true)
 		for _, c := range []*client{old, st.dial(clientAddr, "")} {
 			if got := c.ask(anyRequest); !strings.HasPrefix(got, "404") || !strings.HasSuffix(got, "close") {
-				t.Errorf("while leaving, a request is answered %q", got)
+				t.Errorf("while leaving, a request got %q", got)
 			}
 		}
 		st.s.SetLeaving(false)
 		if got := st.dial(clientAddr, "").ask(anyRequest); strings.HasSuffix(got, "close") {
-			t.Errorf("after all, a request is answered %q", got)
+			t.Errorf("after leaving was cancelled, a request got %q", got)
 		}
 	})
 }
 
-// poorListener cannot accept while it has errors left.
+// poorListener fails Accept until its errors run out.
 type poorListener struct {
 	net.Listener
 	mu   sync.Mutex
@@ -402,7 +402,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 		}
 		st.start(ln)
 		if got := st.dial(clientAddr, "").status(anyRequest); got != "404" {
-			t.Errorf("answered %s", got)
+			t.Errorf("got %s", got)
 		}
 		synctest.Wait()
 		ln.mu.Lock()

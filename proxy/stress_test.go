@@ -20,11 +20,11 @@ import (
 	hosts "backhand/gossip/gossiptest/lab"
 )
 
-// Many clients and members that do what they should, or anything else, all at once: nobody gets what was meant for
-// somebody else, nothing that was cut off looks complete, and in the end nothing is counted as under way. With -race, it
-// is there to find who touches what another one holds.
+// Stress test with many concurrent clients and members that behave well or badly. No client may get
+// another's response, no truncated message may look complete, and nothing may remain in flight at
+// the end. With -race it also finds data races.
 
-// stressBody is what belongs to the request with that number, of n bytes.
+// stressBody returns the n-byte body that belongs to request id.
 func stressBody(id uint64, n int) []byte {
 	b := make([]byte, 0, n+8)
 	for at := uint64(0); len(b) < n; at++ {
@@ -38,7 +38,8 @@ func stressSize(r *rand.Rand) int {
 	return r.IntN([]int{1, 200, 5000, 5000, 5000, 70_000, 70_000, 300_000}[r.IntN(8)])
 }
 
-// stressMember serves a connection: it answers each request by a body of its number, or fails in some way.
+// stressMember serves a connection. It responds with the body for each request's ID, or fails at
+// random.
 func stressMember(c net.Conn, r *rand.Rand) {
 	in := bufio.NewReader(c)
 	for {
@@ -55,7 +56,7 @@ func stressMember(c net.Conn, r *rand.Rand) {
 		switch how {
 		case 1:
 			return
-		case 2: // unasked, and with the body unread
+		case 2: // unrequested, with the body unread
 			_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 			_, _ = io.CopyN(io.Discard, in, 100_000)
 			return
@@ -74,10 +75,10 @@ func stressMember(c net.Conn, r *rand.Rand) {
 	}
 }
 
-// stall stands still for a while, as others do at times; mostly for a short one.
+// stall pauses for a random, usually short time.
 func stall(r *rand.Rand) { time.Sleep(time.Duration(r.IntN(150)/(1+r.IntN(20))) * time.Millisecond) }
 
-// stressAnswer answers in that way, and returns whether the connection lives on.
+// stressAnswer responds as selected by how, and reports whether the connection stays open.
 func stressAnswer(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
 	body := stressBody(id, stressSize(r))
 	head := fmt.Sprintf("HTTP/1.1 %d Reason\r\nX-Id: %d\r\n", status, id)
@@ -187,7 +188,7 @@ func (k *stressClient) request(c net.Conn, in *bufio.Reader) bool {
 	return k.response(in, method, id) && <-sent == nil
 }
 
-// response reads one, and checks that it is the request's own.
+// response reads a response and checks that it belongs to the request.
 func (k *stressClient) response(in *bufio.Reader, method string, id uint64) bool {
 	for {
 		res, err := http.ReadResponse(in, &http.Request{Method: method})
@@ -283,17 +284,18 @@ func TestStress(t *testing.T) {
 	stressLeft(t, h)
 }
 
-// stressLeft checks that nothing is left of all that.
+// stressLeft checks that no request, retry or connection is still counted.
 func stressLeft(t *testing.T, h *Handler) {
 	if n := h.retriesInFlight.Load(); n != 0 {
-		t.Errorf("%d requests are counted as sent again", n)
+		t.Errorf("got %d retries in flight, want 0", n)
 	}
 	for _, m := range h.cfg.Snapshot().Farm("web").Members {
 		if n := m.Live.Outstanding(); n != 0 {
-			t.Errorf("%d requests are counted as under way at %s", n, m.Name)
+			t.Errorf("got %d requests in flight at %s, want 0", n, m.Name)
 		}
 	}
-	// Drain waits for requests, not for a client's connection that is closing those of its logins.
+	// Drain waits for requests, but not for a client connection to close its pinned member
+	// connections.
 	hosts.Eventually(t, 10*time.Second, func() error {
 		for _, st := range h.pools.Stats() {
 			if st.Open != 0 || st.Waiting != 0 {

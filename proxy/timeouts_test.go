@@ -21,8 +21,8 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// A page that runs for longer than response_head runs on one host only, and the client is told so, whichever agent's time is up
-// first. A route that names 504 in retry_on wants it otherwise.
+// A request that exceeds response_head runs on only one host and gets a 504, whichever agent times
+// out first, unless retry_on lists 504.
 func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 	for _, row := range []struct {
 		name         string
@@ -31,18 +31,18 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 		runs         int64
 		took         time.Duration
 	}{
-		{"both have the same", time.Minute, time.Minute, nil, 1, time.Minute},
-		{"the front has more", 5 * time.Minute, time.Minute, nil, 1, time.Minute},
-		{"the front has less", time.Minute, 5 * time.Minute, nil, 1, time.Minute},
-		{"the route wants it tried again", time.Minute, 5 * time.Minute, []int{504}, 2, 2 * time.Minute},
-		{"and the other agent says it", 5 * time.Minute, time.Minute, []int{504}, 2, 2 * time.Minute},
+		{"equal timeouts", time.Minute, time.Minute, nil, 1, time.Minute},
+		{"the front's timeout is longer", 5 * time.Minute, time.Minute, nil, 1, time.Minute},
+		{"the front's timeout is shorter", time.Minute, 5 * time.Minute, nil, 1, time.Minute},
+		{"retry_on 504, the front times out", time.Minute, 5 * time.Minute, []int{504}, 2, 2 * time.Minute},
+		{"retry_on 504, the member agent times out", 5 * time.Minute, time.Minute, []int{504}, 2, 2 * time.Minute},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.addNode("front", frontAddr)
 				var runs atomic.Int64
 				for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
-					l.addNode(name, addr, "web").Interval = time.Hour // nobody falls silent
+					l.addNode(name, addr, "web").Interval = time.Hour // heartbeats never expire
 					own := strings.Replace(addr, ":80", ":8080", 1)
 					l.serve(own, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 						runs.Add(1)
@@ -66,15 +66,15 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 				}
 				want := "The member of farm \"web\" did not respond in time (response_head).\n"
 				if d := cmp.Diff(want, withoutRequestID(got.body)); d != "" {
-					t.Errorf("the client reads (-want +got):\n%s", d)
+					t.Errorf("the client received (-want +got):\n%s", d)
 				}
 			})
 		})
 	}
 }
 
-// After this host stood still for a while (suspended, moved to another machine), what came meanwhile was not read yet: neither is a
-// node given up that seems silent, nor an answer refused that is there.
+// After this host was paused (suspended or migrated), input may still be unread. A node that seems
+// silent is not given up, and a response that has arrived does not time out.
 func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -101,15 +101,15 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	x.at = attempt{attemptState: attemptState{x: x, conn: c, member: &node.Member{Node: n}, toAgent: true, awaitingHeaders: true}}
 	x.timeouts.nextCheck = now.Add(-5 * time.Second)
 	if err := x.checkPeersAlive(now); err != nil || !x.timeouts.nextCheck.After(now) {
-		t.Fatalf("looking much too late: %v, and the next look is at %v", err, x.timeouts.nextCheck)
+		t.Fatalf("right after the stall: got %v, next check at %v", err, x.timeouts.nextCheck)
 	}
 	for x.timeouts.nextCheck.Sub(now) <= n.Beats(x.maxMissedBeats()) {
 		if err := x.checkPeersAlive(x.timeouts.nextCheck); err != nil {
-			t.Fatalf("while its beats may still wait to be read: %v", err)
+			t.Fatalf("while its heartbeats may still be unread: %v", err)
 		}
 	}
 	if err := x.checkPeersAlive(x.timeouts.nextCheck); failure.ReasonOf(err) != failure.MemberUnreachable {
-		t.Errorf("when it has been silent since then, too: %v", err)
+		t.Errorf("after continued silence: got %v, want MemberUnreachable", err)
 	}
 
 	x.timeouts.nextCheck = time.Time{}
@@ -131,10 +131,10 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	}
 }
 
-// Streams: request and response go on side by side, and each may pause.
+// Streams: request and response bodies flow concurrently, and each may pause.
 
-// inStreamLab runs a test on each way that a stream may take: the client speaks HTTP/1.1 or HTTP/2, to one agent or over two, to a
-// web server that speaks either. A client may pause for 10 s, and a response for 5 min.
+// inStreamLab runs a test for each combination of client protocol, one or two agents, and server
+// protocol. A client may pause for 10 s, and a response for 5 min.
 func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, client *http.Transport)) {
 	t.Helper()
 	const physical, agentAddr = "10.0.0.20:8080", "10.0.0.2:80"
@@ -161,7 +161,7 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 							l.agent("front", frontAddr, times(l.toWeb()))
 						} else {
 							l.addNode("front", frontAddr)
-							l.addNode("www1", agentAddr, "web").Interval = time.Hour // no beat comes in this network
+							l.addNode("www1", agentAddr, "web").Interval = time.Hour // this network has no heartbeats
 							l.agent("front", frontAddr, times(l.toWeb("order www1")))
 							o := origin("web", physical)
 							o.URL.Scheme = scheme
@@ -188,7 +188,7 @@ func sayNow(w http.ResponseWriter, text string) {
 	_ = http.NewResponseController(w).Flush()
 }
 
-// pausing sends parts with a pause behind each, and ends then, or with ctx.
+// pausing returns a body that pauses after each part. It ends after the last part or with ctx.
 func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
 	r, w := io.Pipe()
 	go func() {
@@ -212,7 +212,7 @@ func TestStreamsMayPause(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
 		grpc   bool
-		pause  time.Duration // of the client behind each byte of its body
+		pause  time.Duration // the client's pause after each body byte
 		body   string        // "": none
 		member http.HandlerFunc
 		want   string
@@ -244,7 +244,7 @@ func TestStreamsMayPause(t *testing.T) {
 			}, "got abc <nil>",
 		},
 		{
-			"a client that has nothing more to say, and does not end", false, time.Hour, "a",
+			"a client that stops sending but does not end its body", false, time.Hour, "a",
 			func(w http.ResponseWriter, r *http.Request) {
 				_, _ = r.Body.Read(make([]byte, 1))
 				for range 5 {
@@ -280,7 +280,7 @@ func TestStreamsMayPause(t *testing.T) {
 					req.Header.Set("Content-Type", "application/grpc+proto")
 				}
 				if res, got := fetch(client, req); res.StatusCode != 200 || got != tc.want {
-					t.Errorf("%d %q, want %q", res.StatusCode, got, tc.want)
+					t.Errorf("got %d %q, want %q", res.StatusCode, got, tc.want)
 				}
 				if o := l.outcome(); o.Err != nil {
 					t.Errorf("the outcome is %v", o.Err)
@@ -290,7 +290,7 @@ func TestStreamsMayPause(t *testing.T) {
 	}
 }
 
-// Firefox takes trailers with every request over HTTP/2, and wants to know how long a download is.
+// Firefox sends TE: trailers with every HTTP/2 request, but still needs the length of a download.
 func TestLengthOfADownloadPasses(t *testing.T) {
 	const size = 100_000
 	member := func(w http.ResponseWriter, _ *http.Request) {
@@ -304,7 +304,7 @@ func TestLengthOfADownloadPasses(t *testing.T) {
 			req.Header.Set("Connection", "TE")
 		}
 		if res, got := fetch(client, req); res.ContentLength != size || len(got) != size {
-			t.Errorf("of %d bytes came %d, with the length %d", size, len(got), res.ContentLength)
+			t.Errorf("want %d bytes, got %d with Content-Length %d", size, len(got), res.ContentLength)
 		}
 		l.outcome()
 	})

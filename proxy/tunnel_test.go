@@ -48,7 +48,8 @@ func readLine(t *testing.T, r *bufio.Reader, want string) {
 
 const webSocket = "GET /chat HTTP/1.1\r\nHost: x\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
-// A connection is upgraded through two agents, past a dead member; it outlives a reload, and Drain waits for it.
+// A connection is upgraded through two agents, past a dead member; it outlives a reload, and Drain
+// waits for it.
 func TestUpgrade(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -59,12 +60,12 @@ func TestUpgrade(t *testing.T) {
 		l.agent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
 		l.rawMember("127.0.0.1:8080", upper("WebSocket"))
 		c := l.conn(clientAddr, frontAddr)
-		// The client does not wait for the answer before it talks on.
+		// The client sends data before it receives the 101.
 		go func() { _, _ = io.WriteString(c, webSocket+"early\n") }()
 		r := bufio.NewReader(c)
 		res, err := http.ReadResponse(r, nil)
 		if err != nil || res.StatusCode != 101 || res.Header.Get("Upgrade") != "WebSocket" || res.Header.Get("Backhand-Load") != "" {
-			t.Fatalf("%+v, %v", res, err)
+			t.Fatalf("got %+v, %v", res, err)
 		}
 		readLine(t, r, "hello")
 		readLine(t, r, "EARLY")
@@ -78,7 +79,7 @@ func TestUpgrade(t *testing.T) {
 		time.Sleep(time.Second)
 		var m node.Service
 		if own.Meter.Read(&m, time.Now()); m.InFlight != 0 || m.Completions != 1 {
-			t.Errorf("the member's meter says %+v", m)
+			t.Errorf("unexpected meter reading at the member: %+v", m)
 		}
 		next := l.toWeb("order nobody")
 		next.Connect = time.Minute
@@ -141,8 +142,9 @@ func TestDisallowedUpgrades(t *testing.T) {
 	}
 }
 
-// switching is a member that reads a request to its end, and more only if something comes before it has answered, which is wrong.
-// It switches to the protocol that is asked for, or refuses to if the path says so, and answers each line in upper case then.
+// switching is a member that reads a whole request and fails the test if more data arrives before
+// it responds. It switches to the requested protocol, unless the path says to refuse, and then
+// echoes each line in upper case.
 func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -156,7 +158,7 @@ func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 			}
 			_ = c.SetReadDeadline(time.Now().Add(time.Second))
 			if b, err := r.Peek(1); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("before the answer comes %q, %v", b, err)
+				t.Errorf("received %q, %v before responding", b, err)
 			}
 			_ = c.SetReadDeadline(time.Time{})
 			said := fmt.Sprintf("%s with %d bytes for %s", req.Method, len(body), req.Header.Get("Upgrade"))
@@ -206,7 +208,7 @@ func upgrade(method, path, protocol string, more ...string) string {
 	return fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s\r\n", method, path, protocol, strings.Join(more, ""))
 }
 
-// As docker exec, kubectl exec and Tailscale ask: by POST, with a body or without.
+// docker exec, kubectl exec and Tailscale upgrade with POST, with or without a body.
 func TestUpgradesOfAnyMethod(t *testing.T) {
 	long := strings.Repeat("x", 200_000)
 	for _, tc := range []struct{ what, request, said string }{
@@ -225,7 +227,7 @@ func TestUpgradesOfAnyMethod(t *testing.T) {
 				go func() { _, _ = io.WriteString(c, tc.request+"early\n") }()
 				res, err := http.ReadResponse(r, nil)
 				if err != nil || res.StatusCode != 101 || res.Header.Get("Content-Type") != "application/vnd.docker.raw-stream" {
-					t.Fatalf("%+v, %v", res, err)
+					t.Fatalf("got %+v, %v", res, err)
 				}
 				readLine(t, r, tc.said)
 				readLine(t, r, "EARLY")
@@ -237,25 +239,27 @@ func TestUpgradesOfAnyMethod(t *testing.T) {
 	}
 }
 
-// A member that does not switch has answered a request like any other, and what follows is the next one.
+// If a member declines an upgrade, its response is an ordinary one, and the following data is the
+// next request.
 func TestUpgradeThatIsRefused(t *testing.T) {
 	inUpgradeLab(t, switching(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
 		first := upgrade("POST", "/refused", "tcp", "Content-Length: 2\r\n") + "hi"
-		other := upgrade("PUT", "/", "not-listed") // of which the member hears nothing
+		other := upgrade("PUT", "/", "not-listed") // this Upgrade header is not forwarded
 		go func() { _, _ = io.WriteString(c, first+other+"DELETE /next HTTP/1.1\r\nHost: x\r\n\r\n") }()
 		for _, want := range []string{"POST with 2 bytes for tcp", "PUT with 0 bytes for ", "DELETE with 0 bytes for "} {
 			res, err := http.ReadResponse(r, nil)
 			if err != nil || res.StatusCode != 409 {
-				t.Fatalf("%+v, %v", res, err)
+				t.Fatalf("got %+v, %v", res, err)
 			}
 			if b, err := io.ReadAll(res.Body); string(b) != want || err != nil {
-				t.Errorf("%q, %v; want %q", b, err, want)
+				t.Errorf("got %q, %v; want %q", b, err, want)
 			}
 		}
 	})
 }
 
-// A member may switch before it has read the request: what is left of that goes on, and then what the client says.
+// A member may switch before reading the whole request. The rest of the body is forwarded, followed
+// by the tunnel data.
 func TestUpgradeWithinTheBody(t *testing.T) {
 	member := func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)
@@ -270,7 +274,7 @@ func TestUpgradeWithinTheBody(t *testing.T) {
 	inUpgradeLab(t, member, func(t *testing.T, c net.Conn, r *bufio.Reader) {
 		write(t, c, upgrade("POST", "/", "tcp", "Transfer-Encoding: chunked\r\n")+"1\r\na\r\n")
 		if res, err := http.ReadResponse(r, nil); err != nil || res.StatusCode != 101 {
-			t.Fatalf("%+v, %v", res, err)
+			t.Fatalf("got %+v, %v", res, err)
 		}
 		readLine(t, r, "hello")
 		time.Sleep(5 * time.Minute)

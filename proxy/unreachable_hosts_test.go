@@ -23,8 +23,8 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// remote is a front whose members are other hosts, as real as namespaces make them. The farm farmN is member N, and behind it,
-// in "order", the last host, which is always well.
+// remote is a front whose members run in separate network namespaces. The farm farmN has member N
+// and then the last host, which is always healthy.
 type remote struct {
 	lab   *hosts.Lab
 	front *httptest.Server
@@ -105,7 +105,7 @@ func (r *remote) upgrade(t *testing.T, farm string) net.Conn {
 	write(t, c, "GET /"+farm+" HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	b := bufio.NewReader(c)
 	if res, err := http.ReadResponse(b, nil); err != nil || res.StatusCode != 101 {
-		t.Fatalf("%v, %v", res, err)
+		t.Fatalf("got %v, %v", res, err)
 	}
 	write(t, c, "hello")
 	if _, err := b.Discard(5); err != nil {
@@ -114,7 +114,8 @@ func (r *remote) upgrade(t *testing.T, farm string) net.Conn {
 	return c
 }
 
-// A server that is busy is waited for, and one whose host is gone is left within seconds, whatever is under way.
+// The front waits for a busy server, but detects a dead host within seconds for any kind of
+// request.
 func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	const upload = 8 << 20
 	begun := make(chan string, 9)
@@ -147,7 +148,7 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	check := func(what, method, farm string, body io.Reader, want string, within time.Duration) {
 		all.Go(func() {
 			if got, took := r.ask(method, farm, body); !strings.HasPrefix(got, want) || took > within {
-				t.Errorf("%s: %q after %v, want %q within %v", what, got, took, want, within)
+				t.Errorf("%s: got %q after %v, want %q within %v", what, got, took, want, within)
 			} else {
 				t.Logf("%s: %q after %v", what, got, took)
 			}
@@ -156,7 +157,8 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	check("a server that reads nothing for 7 s", "POST", "farm1", body(), fmt.Sprint("200 ", upload), time.Minute)
 	check("the same, where one packet in ten is lost", "POST", "farm6", body(), fmt.Sprint("200 ", upload), time.Minute)
 	<-begun
-	// From now on: a connection that takes a second longer would go to the other. Not by chance, which may take two probes in a row.
+	// Drop packets only after connecting, since a slower dial would go to the other member. Drop
+	// exactly every tenth, since random loss could hit two probes in a row.
 	const tenth = "add table ip t; add chain ip t in { type filter hook input priority 0; }; add rule ip t in numgen inc mod 10 == 9 drop"
 	if out, err := r.lab.Host(7).Command(t.Context(), "nft", tenth).CombinedOutput(); err != nil {
 		t.Errorf("nft: %v: %s", err, out)
@@ -166,7 +168,7 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	}
 	check("the host is gone while its server reads nothing of an upload", "POST", "farm2", body(), "504", 20*time.Second)
 	check("the host is gone within an event stream", "GET", "farm3", nil, "200 event broken off", 20*time.Second)
-	check("the host is gone while its server thinks", "GET", "farm4", nil, "200 the other", 20*time.Second)
+	check("the host is gone while its server is processing", "GET", "farm4", nil, "200 the other", 20*time.Second)
 	for range 3 {
 		<-begun
 	}

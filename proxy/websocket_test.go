@@ -30,7 +30,7 @@ type talker interface {
 	hear() (text bool, message []byte, err error)
 	// bye starts the closing handshake, or ends it.
 	bye(code int, reason string) error
-	// closed returns what an error of hear says of the other end's goodbye.
+	// closed returns the peer's close code and reason from an error of hear.
 	closed(err error) (code int, reason string)
 	cut()
 }
@@ -102,7 +102,8 @@ func (t *gorillaTalker) closed(err error) (int, string) {
 	return e.Code, e.Text
 }
 
-// inFragments writes a message piece by piece. Both libraries send what exceeds their buffers as a fragment.
+// inFragments writes a message piece by piece. Both libraries send what exceeds their buffers as a
+// fragment.
 func inFragments(w io.WriteCloser, message []byte, n int) error {
 	for i := range n {
 		if _, err := w.Write(message[i*len(message)/n : (i+1)*len(message)/n]); err != nil {
@@ -114,7 +115,7 @@ func inFragments(w io.WriteCloser, message []byte, n int) error {
 
 const most = 4 << 20 // bytes of a message
 
-// servers answer each message with the same, and a goodbye with the same.
+// servers echo each message and the close frame.
 var servers = map[string]func(t *testing.T) http.HandlerFunc{
 	"coder": func(t *testing.T) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -145,7 +146,7 @@ func echoAll(t talker) {
 	for {
 		text, b, err := t.hear()
 		if err != nil {
-			return // both libraries have answered a goodbye
+			return // both libraries have already replied to the close frame
 		}
 		if t.say(text, b, 3) != nil {
 			return
@@ -153,7 +154,7 @@ func echoAll(t talker) {
 	}
 }
 
-// talkFor is how long a conversation may take on a machine that has much else to do.
+// talkFor is the time limit for a conversation, allowing for a busy machine.
 const talkFor = 2 * time.Minute
 
 // clients dial through the front.
@@ -199,7 +200,8 @@ func frontOf(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, st
 	return h, s, addr.String()
 }
 
-// Messages of all sizes, in fragments, come back as they were, for each pair of libraries; the goodbye passes, too.
+// Fragmented messages of all sizes and the closing handshake pass unchanged, for each pair of
+// libraries.
 func TestWebSocket(t *testing.T) {
 	for server, handler := range servers {
 		for client, dial := range clients {
@@ -219,7 +221,7 @@ func TestWebSocket(t *testing.T) {
 					}
 					gotText, got, err := c.hear()
 					if err != nil || gotText != text || !bytes.Equal(got, message) {
-						t.Fatalf("of %d bytes, text %v, there came back %d, text %v, %v", size, text, len(got), gotText, err)
+						t.Fatalf("sent %d bytes, text %v; got %d bytes, text %v, %v", size, text, len(got), gotText, err)
 					}
 					again := *s
 					again.Connect = time.Duration(i+1) * time.Second
@@ -239,16 +241,16 @@ func sayGoodbye(t *testing.T, c talker) {
 		}
 		_, _, err := g.hear()
 		if code, reason := g.closed(err); code != 4001 {
-			t.Errorf("the answer to goodbye is %d %q", code, reason)
+			t.Errorf("got close reply %d %q, want 4001", code, reason)
 		}
 		return
 	}
-	if err := c.bye(4001, "that was all"); err != nil { // it waits for the answer
-		t.Errorf("the goodbye ended with %v", err)
+	if err := c.bye(4001, "that was all"); err != nil { // waits for the reply
+		t.Errorf("the closing handshake failed: %v", err)
 	}
 }
 
-// The origin's goodbye, and its end without one, come through.
+// The client sees the origin's close frame, and also an abrupt close.
 func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 	for client, dial := range clients {
 		t.Run(client, func(t *testing.T) {
@@ -271,34 +273,34 @@ func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 			}
 			_, _, err := c.hear()
 			if code, reason := c.closed(err); code != 4002 || reason != "the origin has enough" {
-				t.Errorf("the goodbye is %d %q", code, reason)
+				t.Errorf("got close frame %d %q, want 4002", code, reason)
 			}
 			c = dial(t, front)
 			if err := c.say(true, []byte("cut"), 1); err != nil {
 				t.Fatal(err)
 			}
 			if _, b, err := c.hear(); err == nil {
-				t.Errorf("after the origin's end there came %q", b)
+				t.Errorf("got %q after the origin closed, want an error", b)
 			}
 		})
 	}
 }
 
-// An origin may refuse; the client reads why.
+// The client receives the origin's rejection.
 func TestWebSocketRefused(t *testing.T) {
 	_, _, front := frontOf(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not you", http.StatusForbidden)
 	}))
 	_, res, err := coder.Dial(t.Context(), "ws://"+front+"/chat", nil)
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
-		t.Errorf("coder's client reads %v, %v", res, err)
+		t.Errorf("coder's client received %v, %v", res, err)
 	}
 	_, res, err = gorilla.DefaultDialer.Dial("ws://"+front+"/chat", nil)
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
-		t.Fatalf("gorilla's client reads %v, %v", res, err)
+		t.Fatalf("gorilla's client received %v, %v", res, err)
 	}
 	if b, _ := io.ReadAll(res.Body); string(b) != "not you\n" {
-		t.Errorf("gorilla's client reads %q", b)
+		t.Errorf("gorilla's client received %q", b)
 	}
 }
 
@@ -337,7 +339,8 @@ func frame(opcode byte, last bool, payload string) string {
 	return string(b) + payload
 }
 
-// Frames in one piece with the 101, fragments with a ping in between, and frames that come byte by byte arrive.
+// Frames in one piece with the 101, fragments with a ping in between, and frames that come byte by
+// byte arrive.
 func TestWebSocketFramesAfter101(t *testing.T) {
 	const text, more, ping = 1, 0, 9
 	long := strings.Repeat("long ", 200)
@@ -364,7 +367,7 @@ func TestWebSocketFramesAfter101(t *testing.T) {
 			c := dial(t, front)
 			for _, want := range []string{"hello", "a message in parts", long} {
 				if _, got, err := c.hear(); string(got) != want || err != nil {
-					t.Fatalf("heard %q, %v; want %q", got, err, want)
+					t.Fatalf("got %q, %v; want %q", got, err, want)
 				}
 			}
 			c.cut()
@@ -372,7 +375,7 @@ func TestWebSocketFramesAfter101(t *testing.T) {
 	}
 }
 
-// acceptKey is the answer to a client's key (RFC 6455, section 4.2.2).
+// acceptKey computes Sec-WebSocket-Accept for a client's key (RFC 6455, section 4.2.2).
 func acceptKey(key string) string {
 	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
 	return base64.StdEncoding.EncodeToString(sum[:])

@@ -56,7 +56,8 @@ var secureClients = map[string]func(t *testing.T, front string, cfg *tls.Config)
 	},
 }
 
-// Over one agent and over two, in plain text and over TLS, messages in fragments come back, and the goodbye passes.
+// Fragmented messages and the closing handshake pass through one or two agents, with and without
+// TLS.
 func TestWebSocketTopologies(t *testing.T) {
 	for way, start := range ways {
 		for server, handler := range servers {
@@ -93,8 +94,8 @@ func talkAndLeave(t *testing.T, c talker) {
 	sayGoodbye(t, c)
 }
 
-// Both ends may talk in one piece with the handshake: the client behind its request, before it knows the answer, the
-// server behind its 101. What one has said before it closes its direction arrives.
+// Both ends may send data in the same write as their handshake. Data sent before a half-close
+// arrives.
 func TestBytesAfterTheHandshake(t *testing.T) {
 	for way, start := range ways {
 		for _, secure := range []bool{false, true} {
@@ -132,17 +133,17 @@ func TestBytesAfterTheHandshake(t *testing.T) {
 				r := bufio.NewReader(nc)
 				res, err := http.ReadResponse(r, nil)
 				if err != nil || res.StatusCode != 101 {
-					t.Fatalf("%+v, %v", res, err)
+					t.Fatalf("got %+v, %v", res, err)
 				}
 				if s, err := r.ReadString(';'); s != "from the server;" {
-					t.Errorf("behind the 101 came %q, %v", s, err)
+					t.Errorf("after the 101: got %q, %v", s, err)
 				}
 				_, _ = io.WriteString(nc, "more")
 				if err := nc.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 					t.Error(err)
 				}
 				if b, err := io.ReadAll(r); string(b) != "heard from the client;more" {
-					t.Errorf("at last came %q, %v", b, err)
+					t.Errorf("at the end: got %q, %v", b, err)
 				}
 			})
 		}

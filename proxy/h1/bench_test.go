@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// browserRequest is like what the measurements in issue 2 send: a browser's request of 270 bytes, 8 fields.
+// browserRequest is a typical browser request of 270 bytes with 8 headers.
 const browserRequest = "GET /products/list?page=2 HTTP/1.1\r\n" +
 	"Host: www.example.org\r\n" +
 	"User-Agent: Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101\r\n" +
@@ -93,7 +93,8 @@ func BenchmarkParseResponse(b *testing.B) {
 	}
 }
 
-// What a proxy does with a head: all fields by ID, those that stay written anew.
+// BenchmarkRewriteRequest does a proxy's work: it looks up each header by ID and writes the ones to
+// forward.
 func BenchmarkRewriteRequest(b *testing.B) {
 	b.ReportAllocs()
 	buf, out := []byte(browserRequest), make([]byte, 0, 1024)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The table, however the bytes are cut.
+// Every case gives the same result however its input is split.
 func TestCases(t *testing.T) {
 	counts := map[kind]int{}
 	for _, c := range cases {
@@ -21,9 +21,9 @@ func TestCases(t *testing.T) {
 			in := []byte(strings.ReplaceAll(c.in, "↵", "\r\n"))
 			for _, way := range ways {
 				if way.all && len(in) > 2000 {
-					continue // long ones are cut in the other ways
+					continue // too slow for long inputs, which the other ways cover
 				}
-				if got := way.read(c.of, bytes.Clone(in)); got != c.want { // of an odd response, a part is written anew
+				if got := way.read(c.of, bytes.Clone(in)); got != c.want { // normalizing a response modifies the buffer
 					t.Errorf("%s: %s\ngot  %s\nwant %s", way.name, clip(c.in), clip(got), clip(c.want))
 				}
 			}
@@ -39,10 +39,10 @@ func clip(s string) string {
 	return s
 }
 
-// ways are the ways in which bytes may come.
+// ways lists the ways to split the input.
 var ways = []struct {
 	name string
-	all  bool // tries all cuts, too much for long input
+	all  bool // too slow for long inputs
 	read func(k kind, in []byte) string
 }{
 	{"at once", false, func(k kind, in []byte) string { return newReader(k).feed(in, len(in)) }},
@@ -51,7 +51,7 @@ var ways = []struct {
 	{"in two parts", true, inTwoParts},
 }
 
-// byteByByte gives one byte more each time, in a buffer that has its place.
+// byteByByte feeds one more byte each time, in the same buffer.
 func byteByByte(k kind, in []byte) string {
 	r := newReader(k)
 	for i := range len(in) {
@@ -62,7 +62,7 @@ func byteByByte(k kind, in []byte) string {
 	return r.feed(in, len(in))
 }
 
-// movingBuffer gives one byte more each time, in a new buffer, and spoils the old one.
+// movingBuffer feeds one more byte each time, in a new buffer, and overwrites the old one.
 func movingBuffer(k kind, in []byte) string {
 	r := newReader(k)
 	for i := range len(in) {
@@ -78,7 +78,7 @@ func movingBuffer(k kind, in []byte) string {
 	return r.feed(in, len(in))
 }
 
-// inTwoParts cuts at each place. Both parts of each cut must come to the same.
+// inTwoParts splits the input at every position. All splits must give the same result.
 func inTwoParts(k kind, in []byte) string {
 	whole := bytes.Clone(in)
 	want := newReader(k).feed(whole, len(whole))
@@ -95,7 +95,7 @@ func inTwoParts(k kind, in []byte) string {
 	return want
 }
 
-// reader feeds one of the parsers, and says in words what came out.
+// reader feeds one of the parsers and describes the result as text.
 type reader struct {
 	kind     kind
 	limits   *Limits
@@ -118,7 +118,8 @@ func newReader(k kind) *reader {
 
 var methods = map[kind]MethodID{answer: MethodGet, headAnswer: MethodHead, tunnel: MethodConnect}
 
-// feed gives the first n bytes of in. What is behind an accepted message does not count, except in bodies.
+// feed parses the first n bytes of in. Data after an accepted message is ignored, except for
+// bodies.
 func (r *reader) feed(in []byte, n int) string {
 	switch r.kind {
 	case request:
@@ -143,13 +144,13 @@ func (r *reader) feed(in []byte, n int) string {
 	return describeResponse(&r.response)
 }
 
-// endsHead reports whether the first empty line behind the start line is at b's end.
+// endsHead reports whether b ends with the first empty line after the start line.
 func endsHead(b []byte) bool {
 	b = bytes.ReplaceAll(bytes.TrimLeft(b, "\r\n"), []byte("\r"), nil)
 	return bytes.Index(b, []byte("\n\n")) == len(b)-2
 }
 
-// feedChunked gives Chunked what it has not seen, and trailers always from their beginning.
+// feedChunked feeds new bytes to Chunked. Trailers are always fed from their start.
 func (r *reader) feedChunked(all []byte, upTo int) string {
 	in := all[:upTo]
 	for r.fed < len(in) {
@@ -249,7 +250,7 @@ func describeResponse(r *Response) string {
 	return b.String()
 }
 
-// describeMended says for what a request would have been refused.
+// describeMended lists the faults that were normalized.
 func describeMended(f Faults) string {
 	var words []string
 	for e := range f.All {

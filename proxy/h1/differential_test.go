@@ -17,20 +17,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What we accept, net/http must accept and read the same way, since it stands for those that read a message behind us:
-// method, target, host, fields, body, and where the next message begins. Of a response that was mended that holds for what we
-// pass on. These are all the differences that we permit.
+// net/http stands in for the next recipient: it must accept every message that we accept and agree
+// on the method, target, host, headers, body and message boundary. For a normalized response, this
+// applies to the forwarded form. permitted lists the allowed differences.
 var permitted = []struct {
 	what, why string
-	excuse    func(in []byte, err error) bool // of an error of net/http
+	excuse    func(in []byte, err error) bool // reports whether this explains net/http's error
 }{
 	{
-		"net/http takes no Trailer field that names what must not be a trailer",
+		"net/http rejects a Trailer header that names a forbidden trailer",
 		"RFC 9110, section 6.6.2, lets a sender announce what it likes, and we pass none of these trailers on",
 		func(_ []byte, err error) bool { return strings.Contains(err.Error(), "bad trailer key") },
 	},
 	{
-		"net/http takes no white space between a chunk's size and a semicolon",
+		"net/http rejects white space between a chunk size and a semicolon",
 		"a recipient must read and remove it: RFC 9110, section 5.6.3. A relay that recodes chunks does not pass it on",
 		func(in []byte, err error) bool {
 			return strings.Contains(err.Error(), "invalid byte in chunk length") && blankBehindSize.Match(in)
@@ -38,22 +38,23 @@ var permitted = []struct {
 	},
 	{
 		"net/http refuses chunks of 2^62 bytes and more",
-		"it doubles the size to weigh it against extensions, which overflows; nobody will ever see the end of such a chunk",
+		"it doubles the size to compare it with the extensions, which overflows; such a chunk never ends in practice",
 		func(in []byte, err error) bool {
 			return strings.Contains(err.Error(), "too much non-data") && hugeChunk.Match(in)
 		},
 	},
 }
 
-// Permitted as well, and done by the functions below:
-//   - net/http reads no empty lines before a request line, which RFC 9112, section 2.2, asks for: they are cut off.
-//   - It keeps minor versions above 1, which we read as 1: not compared.
-//   - It takes Host, Transfer-Encoding and, of chunked messages, Trailer out of the fields, repeated lengths too, and adds
-//     Cache-Control to Pragma: the same is done to ours (asHeader).
-//   - It tells the target in other words (URL): compared is what it keeps as it came, path and query.
+// The functions below also allow for these differences:
+//   - net/http does not skip empty lines before a request line (RFC 9112, section 2.2), so they
+//     are removed first.
+//   - It keeps minor versions above 1, which we read as 1. They are not compared.
+//   - It removes Host, Transfer-Encoding, repeated lengths and, in chunked messages, Trailer from
+//     the headers, and derives Cache-Control from Pragma. asHeader does the same to ours.
+//   - It parses the target into a URL. Only the raw path and query are compared.
 //   - White space around a reason phrase, which we keep, is not compared.
-//   - We may close a connection that net/http would keep: what came was odd.
-//   - What ends HTTP on a connection (CONNECT, 101) has no body to compare.
+//   - We may close a connection after an unusual message where net/http would keep it.
+//   - A message that ends HTTP on a connection (CONNECT, 101) has no body to compare.
 
 var (
 	blankBehindSize = regexp.MustCompile("(?i)(^|\n)[0-9a-f]+[ \t]+;")
@@ -70,12 +71,12 @@ func excused(in []byte, err error) bool {
 	return false
 }
 
-// message is what both sides read, in the same form.
+// message is the result of either parser in a common form.
 type message struct {
 	Start  string
 	Header http.Header
 	Body   string
-	Whole  bool // the body came to its end
+	Whole  bool // the body is complete
 	Rest   string
 	// Trailer is nil if there is none.
 	Trailer http.Header
@@ -99,7 +100,7 @@ func asHeader(fields []Field, chunked bool) http.Header {
 	return h
 }
 
-// ourBody reads a body as the relay will. bad says that it was refused: then the rest does not matter.
+// ourBody reads a body as the proxy does. If bad is set, the body was rejected.
 func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad bool) {
 	switch h.Framing {
 	case FramingLength:
@@ -118,7 +119,7 @@ func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad b
 	return 0, false
 }
 
-// passedOn writes a response as we read it, and what we expect to be read of that.
+// passedOn serializes a response as the proxy would forward it, and updates m to match.
 func (m *message) passedOn(r *Response) []byte {
 	b := AppendStatusLine(nil, r.Status, append([]byte{}, r.Reason...))
 	var kept []Field
@@ -161,7 +162,7 @@ func (m *message) ourChunks(c *Chunked, in []byte) (bad bool) {
 			m.Body += string(in[:n])
 		}
 		if n == 0 && part != Trailers {
-			return false // more should come
+			return false // more input is needed
 		}
 		if part == Trailers {
 			break
@@ -196,7 +197,7 @@ func (m *message) theirBody(body io.Reader, from *bufio.Reader) error {
 	return nil
 }
 
-// halfTrailers reports whether net/http saw trailers that do not end, which it takes for trailers that are too long.
+// halfTrailers reports whether net/http saw unterminated trailers, which it may report as too long.
 func halfTrailers(err error) bool {
 	return err.Error() == "http: unexpected EOF reading trailer" ||
 		err.Error() == "http: suspiciously long trailer after chunked body"
@@ -214,7 +215,7 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// checkRequest reports how net/http reads a request that we accept in another way.
+// checkRequest fails if we accept a request that net/http parses differently.
 func checkRequest(t failer, in []byte) {
 	t.Helper()
 	var r Request
@@ -255,7 +256,7 @@ func checkRequest(t failer, in []byte) {
 	}
 }
 
-// requestURI is what net/http has of path and query, as they came.
+// requestURI returns the raw path and query as net/http parsed them.
 func requestURI(req *http.Request) string {
 	u := *req.URL
 	switch {
@@ -298,7 +299,7 @@ func checkResponse(t failer, in []byte, method MethodID) {
 		in = ours.passedOn(&r)
 		r.Reset()
 		if _, err := ParseResponse(in, nil, method, &r); err != nil || r.Mended()&^(1<<badStatus) != 0 {
-			t.Fatalf("what is passed on is not clean: %v%s\n%q", err, describeMended(r.Mended()), in)
+			t.Fatalf("the forwarded response is still malformed: %v%s\n%q", err, describeMended(r.Mended()), in)
 		}
 	}
 	from := bufio.NewReaderSize(bytes.NewReader(in), 128<<10)
@@ -333,11 +334,10 @@ func checkResponse(t failer, in []byte, method MethodID) {
 func compare(t failer, in []byte, ours, theirs message) {
 	t.Helper()
 	if diff := cmp.Diff(ours, theirs, cmpopts.EquateEmpty()); diff != "" {
-		t.Fatalf("net/http reads it in another way (-ours +theirs):\n%s\n%q", diff, in)
+		t.Fatalf("net/http parses it differently (-ours +theirs):\n%s\n%q", diff, in)
 	}
 }
 
-// The table, as net/http reads it.
 func TestCasesAgainstNetHTTP(t *testing.T) {
 	for _, c := range cases {
 		t.Run(string(c.of)+"/"+c.name, func(t *testing.T) {
@@ -360,7 +360,7 @@ const (
 	chunkedAnswer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 )
 
-// Messages made of pieces that are good at their place or bad anywhere: deeper than bytes alone come.
+// Messages built from valid and invalid fragments reach deeper into the parser than random bytes.
 func TestGeneratedMessagesAgainstNetHTTP(t *testing.T) {
 	first := rapid.SampledFrom([]string{
 		get, post, "GET http://a:80?b HTTP/1.1↵Host: a↵", "OPTIONS * HTTP/1.1↵Host: [::1]:8↵",

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// Each target holds two promises: the verdict does not depend on how the bytes were cut, and what we accept, net/http
-// accepts and reads in the same way, but for what differential_test.go permits. The seeds are the table.
+// seeds adds the case table to a fuzz target. Each target checks that the result does not depend on
+// how the input is split, and that net/http agrees on accepted messages, apart from the differences
+// listed in differential_test.go.
 
 func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	for _, c := range cases {
@@ -17,7 +18,7 @@ func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	}
 }
 
-// sameVerdict cuts the input in all ways, if it is short enough for that.
+// sameVerdict checks that all ways of splitting a short input give the same result.
 func sameVerdict(t *testing.T, k kind, in []byte) {
 	t.Helper()
 	whole := bytes.Clone(in)
@@ -78,7 +79,7 @@ func FuzzChunked(f *testing.F) {
 	})
 }
 
-// checkPass holds Pass to what Next says.
+// checkPass checks that Pass agrees with Next.
 func checkPass(t *testing.T, in []byte) {
 	t.Helper()
 	var a, b Chunked

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// A sender of single bytes must not cost more than one of whole heads: what was read is not read again.
+// Parsing byte by byte must cost no more than parsing all at once.
 func TestIncrementalParseDoesNotRescan(t *testing.T) {
 	buf := []byte(browserRequest)
 	var r Request
@@ -17,16 +17,16 @@ func TestIncrementalParseDoesNotRescan(t *testing.T) {
 			t.Fatalf("after %d bytes: %v", i, err)
 		}
 		if r.parser.scannedTo != i {
-			t.Fatalf("after %d bytes, the next LF is looked for from byte %d on", i, r.parser.scannedTo)
+			t.Fatalf("after %d bytes, the search for LF resumes at byte %d", i, r.parser.scannedTo)
 		}
 		lines := strings.Count(string(buf[:i]), "\r\n")
 		if want := max(lines-1, 0); len(r.Fields) != want {
-			t.Fatalf("after %d bytes with %d lines there are %d fields", i, lines, len(r.Fields))
+			t.Fatalf("after %d bytes with %d lines there are %d headers", i, lines, len(r.Fields))
 		}
 	}
 }
 
-// One Request serves a connection, with many requests in one buffer.
+// One Request is reused for all requests of a connection, which share a buffer.
 func TestPipelinedRequests(t *testing.T) {
 	const first, second = "POST /1 HTTP/1.0\r\nConnection: close, x\r\nX: a\r\nContent-Length: 0\r\nHost: a\r\n\r\n",
 		"GET /2 HTTP/1.1\r\nHost: b\r\n\r\n"
@@ -43,7 +43,7 @@ func TestPipelinedRequests(t *testing.T) {
 			t.Fatalf("after %s: %d, %v", name, n, err)
 		}
 		if diff := cmp.Diff("GET /2 for b", describeRequest(&r)); diff != "" || len(r.Fields) != 1 || r.Length != -1 {
-			t.Errorf("after %s: %d fields, length %d, %s", name, len(r.Fields), r.Length, diff)
+			t.Errorf("after %s: %d headers, length %d, %s", name, len(r.Fields), r.Length, diff)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestBegun(t *testing.T) {
 	}
 	must(ParseRequest([]byte(browserRequest), nil, &r))
 	if _, err := ParseRequest(nil, nil, &r); !errors.Is(err, ErrIncomplete) || r.Begun() {
-		t.Error("a request has begun of which nothing has come")
+		t.Error("Begun is true for empty input")
 	}
 }
 
@@ -113,9 +113,9 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// Each error can happen, and says what it should.
+// Every error is reachable and has a valid status, reason and text.
 func TestErrors(t *testing.T) {
-	wanted := map[string]bool{"last_line": true} // by a test of its own
+	wanted := map[string]bool{"last_line": true} // covered by a separate test
 	for _, c := range cases {
 		wanted[strings.TrimLeft(c.want, "0123456789 ")] = true
 		_, mended, _ := strings.Cut(c.want, ", mended ")
@@ -126,7 +126,7 @@ func TestErrors(t *testing.T) {
 	reasons := map[string]bool{}
 	for e := range InRequest.Reasons {
 		if reasons[e.Reason] {
-			t.Errorf("%s is there twice", e.Reason)
+			t.Errorf("duplicate reason %s", e.Reason)
 		}
 		reasons[e.Reason] = true
 		if e.Status < 400 || e.Status > 505 || !ValidToken([]byte(e.Reason)) || !strings.HasSuffix(e.Text, ".") {
@@ -173,7 +173,7 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// What becomes of a field on its way.
+// Each header ID has the right forwarding properties.
 func TestHeaderClasses(t *testing.T) {
 	type class struct{ HopByHop, InTrailers, Ours, Forwarder bool }
 	for name, want := range map[string]class{
@@ -208,14 +208,14 @@ func TestHeaderLookup(t *testing.T) {
 	var r Request
 	must(ParseRequest([]byte("GET / HTTP/1.1\r\nHost: a\r\nX-A: 1\r\nCookie:\r\nx-a: 2\r\n\r\n"), nil, &r))
 	if !r.Has(Host) || r.Has(Via) || string(r.Value(Host)) != "a" || r.Value(Via) != nil || r.Value(Cookie) == nil {
-		t.Error("by ID")
+		t.Error("wrong result of a lookup by ID")
 	}
 	v, ok := r.Lookup("X-a")
 	if _, other := r.Lookup("X-B"); string(v) != "1" || !ok || other {
-		t.Error("by name")
+		t.Error("wrong result of a lookup by name")
 	}
 	if cap(v) != len(v) {
-		t.Error("who appends to a value writes over the next one")
+		t.Error("appending to a value would overwrite the next one")
 	}
 }
 
@@ -237,7 +237,7 @@ func TestMethods(t *testing.T) {
 	}
 }
 
-// Chunked keeps to its contract where it is used in a way that the tables do not show.
+// Covers uses of Chunked that the case tables do not.
 func TestChunkedIncremental(t *testing.T) {
 	var c Chunked
 	c.Reset(nil, InRequest)
@@ -248,15 +248,15 @@ func TestChunkedIncremental(t *testing.T) {
 	c.Skip(9)
 	must3(c.Next([]byte("x")))
 	if c.Left() != 0 {
-		t.Errorf("%d left behind the data", c.Left())
+		t.Errorf("got %d left after the data, want 0", c.Left())
 	}
 	_, _, err := c.Next([]byte("xx"))
 	if _, _, again := c.Next([]byte("\r\n0\r\n\r\n")); err == nil || again != err {
-		t.Errorf("an error does not stay: %v, then %v", err, again)
+		t.Errorf("the error is not sticky: %v, then %v", err, again)
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("more can be skipped than there is")
+			t.Error("skipping beyond the chunk did not panic")
 		}
 	}()
 	c.Reset(nil, InRequest)
@@ -288,22 +288,22 @@ func TestAppendHeaders(t *testing.T) {
 	}
 }
 
-// An interim response and the one behind it are one answer: if the first was mended, the connection ends behind the second.
+// If an interim response was normalized, the connection closes after the final response.
 func TestNormalizedInterimResponses(t *testing.T) {
 	var r Response
 	interim, final := []byte("HTTP/1.1 103 Early Hints\nLink: a\n\n"), []byte("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	must(ParseResponse(interim, nil, MethodGet, &r))
 	must(ParseResponse(final, nil, MethodGet, &r))
 	if r.Persistent() || r.Mended() != 1<<bareLF {
-		t.Errorf("behind a mended interim response: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
+		t.Errorf("after a normalized interim response: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
 	}
 	must(ParseResponse(final, nil, MethodGet, &r))
 	if !r.Persistent() || r.Mended() != 0 {
-		t.Errorf("behind another answer: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
+		t.Errorf("after the next response: persistent %v%s", r.Persistent(), describeMended(r.Mended()))
 	}
 }
 
-// Many servers leave out the empty line behind the last chunk, and close the connection instead.
+// Many servers omit the empty line after the last chunk and close the connection instead.
 func TestChunkedBodyWithoutFinalCRLF(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -312,12 +312,12 @@ func TestChunkedBodyWithoutFinalCRLF(t *testing.T) {
 		rest string
 		want bool
 	}{
-		{"the last chunk came", InResponse, "5\r\nhello\r\n0\r\n", "", true},
-		{"and half of the line", InResponse, "5\r\nhello\r\n0\r\n", "\r", true},
-		{"and half of a trailer", InResponse, "5\r\nhello\r\n0\r\n", "A: b\r\n", false},
-		{"the last chunk did not come", InResponse, "5\r\nhello\r\n", "", false},
-		{"nor did its line end", InResponse, "5\r\nhello\r\n0", "", false},
-		{"of a request", InRequest, "5\r\nhello\r\n0\r\n", "", false},
+		{"after the last chunk", InResponse, "5\r\nhello\r\n0\r\n", "", true},
+		{"within the final empty line", InResponse, "5\r\nhello\r\n0\r\n", "\r", true},
+		{"within a trailer", InResponse, "5\r\nhello\r\n0\r\n", "A: b\r\n", false},
+		{"before the last chunk", InResponse, "5\r\nhello\r\n", "", false},
+		{"within the last chunk's line", InResponse, "5\r\nhello\r\n0", "", false},
+		{"in a request", InRequest, "5\r\nhello\r\n0\r\n", "", false},
 	} {
 		var chunks Chunked
 		chunks.Reset(nil, c.of)

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The page about what is taken and refused names all that the cases do, under the right heading, and nothing else.
+// The manual lists exactly the reasons that the cases produce, each under the right heading.
 func TestManualMatchesCases(t *testing.T) {
 	page, err := os.ReadFile("../../contrib/docs/http.md")
 	if err != nil {

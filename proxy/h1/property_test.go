@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// head is what a round trip must keep.
+// head holds the parts of a header section that a round trip must preserve.
 type head struct {
 	Start  []string
 	Fields [][2]string
@@ -35,7 +35,7 @@ var (
 	hosts   = rapid.StringMatching("([a-z0-9.-]{1,30}|\\[2001:db8::[0-9a-f]{1,4}\\])(:[1-9][0-9]{0,3})?")
 )
 
-// others draws fields that do not decide anything.
+// others draws headers that do not affect parsing.
 func others(t *rapid.T) (all [][2]string) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := tokens.Draw(t, "name")
@@ -47,7 +47,7 @@ func others(t *rapid.T) (all [][2]string) {
 	return all
 }
 
-// written appends fields, framing and the empty line.
+// written appends the headers, the framing header and the empty line.
 func (h *head) written(dst []byte) []byte {
 	for _, f := range h.Fields {
 		dst = AppendField(dst, f[0], f[1])
@@ -64,7 +64,7 @@ func (h *head) framed(t *rapid.T) {
 	}
 }
 
-// same compares what was written with what was read. The field that says how the body ends was added behind the others.
+// same compares the parsed headers with the written ones. The framing header comes last.
 func (h *head) same(t *rapid.T, buf []byte, n int, got head) {
 	if n != len(buf) {
 		t.Fatalf("%d bytes of %d read", n, len(buf))
@@ -76,7 +76,7 @@ func (h *head) same(t *rapid.T, buf []byte, n int, got head) {
 		got.Fields = nil
 	}
 	if diff := cmp.Diff(*h, got); diff != "" {
-		t.Fatalf("read is not what was written (-written +read):\n%s\n%q", diff, buf)
+		t.Fatalf("round trip mismatch (-written +read):\n%s\n%q", diff, buf)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestChunkedRoundTrip(t *testing.T) {
 		c.Reset(nil, InResponse)
 		at := 0
 		for part := Frame; part != Trailers; {
-			// Cut at random places; of data, a part goes another way, as splice does it.
+			// Split at random positions, and skip some data as splice does.
 			upTo := min(len(buf), at+rapid.IntRange(1, 100).Draw(t, "piece"))
 			n, p, err := c.Next(buf[at:upTo])
 			if err != nil {
@@ -157,7 +157,6 @@ func TestChunkedRoundTrip(t *testing.T) {
 	})
 }
 
-// The fast loop says what the definition does.
 func TestValidValueMatchesDefinition(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOfN(rapid.OneOf(rapid.ByteRange(0x20, 0x7e), rapid.Byte()), 0, 40).Draw(t, "value")

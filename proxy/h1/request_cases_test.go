@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// what a case is fed to.
+// kind selects the parser for a case.
 type kind string
 
 const (
@@ -17,24 +17,24 @@ const (
 	answerBody  kind = "chunked body of a response"
 )
 
-// verdictCase is one promise. In its input, ↵ stands for CR LF. What is wanted is an error, as its status and reason,
-// or what describeRequest, describeResponse or describeChunked say of what was read.
+// verdictCase is one parser test case. In its input, ↵ stands for CR LF. The expected result is an
+// error's status and reason, or the output of describeRequest, describeResponse or describeChunked.
 type verdictCase struct {
 	of      kind
-	section string // of RFC 9112 if not said otherwise
+	section string // of RFC 9112 unless stated otherwise
 	name    string
 	in      string
 	want    string
 }
 
-// What many cases begin with.
+// Common message prefixes.
 const (
 	get   = "GET / HTTP/1.1↵Host: a↵"
 	post  = "POST / HTTP/1.1↵Host: a↵"
 	ok200 = "HTTP/1.1 200 OK↵"
 )
 
-// cases is what this package promises about messages, good and bad: documentation and test.
+// cases specifies how the package handles valid and invalid messages.
 var cases = slices.Concat(requestCases, responseCases)
 
 var requestCases = []verdictCase{
@@ -46,7 +46,7 @@ var requestCases = []verdictCase{
 	{request, "9.3", "close beats keep-alive", "GET / HTTP/1.0↵Host: a↵Connection: Keep-Alive, close↵↵", "GET / for a, 1.0, close after"},
 	{request, "2.2", "one empty line before it is skipped", "↵GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
 	{request, "2.2", "four empty lines before it are skipped", "↵↵↵↵GET / HTTP/1.1↵Host: a↵↵", "GET / for a"},
-	{request, "2.2", "five are not", "↵↵↵↵↵GET / HTTP/1.1↵Host: a↵↵", "400 empty_lines"},
+	{request, "2.2", "five empty lines are rejected", "↵↵↵↵↵GET / HTTP/1.1↵Host: a↵↵", "400 empty_lines"},
 	{request, "2.2", "an empty line that is a bare LF", "\nGET / HTTP/1.1↵Host: a↵↵", "400 bare_lf"},
 	{request, "2.2", "an empty line that is a bare CR", "\rGET / HTTP/1.1↵Host: a↵↵", "400 start_line"},
 	{request, "2.2", "a request line that ends in a bare LF", "GET / HTTP/1.1\nHost: a↵↵", "400 bare_lf"},
@@ -54,10 +54,10 @@ var requestCases = []verdictCase{
 	{request, "2.2", "a bare CR in the target", "GET /\r HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "2.2", "a bare CR instead of CR LF", "GET / HTTP/1.1\rHost: a↵↵", "400 version"},
 	{request, "3", "white space before it", " GET / HTTP/1.1↵Host: a↵↵", "400 method"},
-	{request, "3", "two spaces behind the method", "GET  / HTTP/1.1↵Host: a↵↵", "400 start_line"},
+	{request, "3", "two spaces after the method", "GET  / HTTP/1.1↵Host: a↵↵", "400 start_line"},
 	{request, "3", "two spaces before the version", "GET /  HTTP/1.1↵Host: a↵↵", "400 start_line"},
-	{request, "3", "a space behind the version", "GET / HTTP/1.1 ↵Host: a↵↵", "400 version"},
-	{request, "3", "a tab behind the method", "GET\t/ HTTP/1.1↵Host: a↵↵", "400 method"},
+	{request, "3", "a space after the version", "GET / HTTP/1.1 ↵Host: a↵↵", "400 version"},
+	{request, "3", "a tab after the method", "GET\t/ HTTP/1.1↵Host: a↵↵", "400 method"},
 	{request, "3", "a tab before the version", "GET /\tHTTP/1.1↵Host: a↵↵", "400 start_line"},
 	{request, "3", "a space within the target", "GET /a b HTTP/1.1↵Host: a↵↵", "400 start_line"},
 	{request, "3", "no target", "GET HTTP/1.1↵Host: a↵↵", "400 start_line"},
@@ -93,18 +93,18 @@ var requestCases = []verdictCase{
 	},
 	{request, "3", "a line beyond the limit", "GET /" + strings.Repeat("a", 16<<10-15) + " HTTP/1.1↵Host: a↵↵", "414 line_size"},
 	{request, "3", "a line that does not end", "GET /" + strings.Repeat("a", 16<<10-5), "414 line_size"},
-	{request, "3", "a line that may end yet", "GET /" + strings.Repeat("a", 16<<10-6), "incomplete"},
+	{request, "3", "an incomplete line within the limit", "GET /" + strings.Repeat("a", 16<<10-6), "incomplete"},
 
 	// The target.
-	{request, "3.2.1", "all that a path may hold", "GET /-._~!$&'()*+,;=:@%41/ HTTP/1.1↵Host: a↵↵", "GET /-._~!$&'()*+,;=:@%41/ for a"},
+	{request, "3.2.1", "every valid path character", "GET /-._~!$&'()*+,;=:@%41/ HTTP/1.1↵Host: a↵↵", "GET /-._~!$&'()*+,;=:@%41/ for a"},
 	{
-		request, "3.2.1", "what browsers do not encode", "GET /[|]^{}`\\\"<>?[|]^{}`\\\"<> HTTP/1.1↵Host: a↵↵",
+		request, "3.2.1", "characters that browsers do not encode", "GET /[|]^{}`\\\"<>?[|]^{}`\\\"<> HTTP/1.1↵Host: a↵↵",
 		"GET /[|]^{}`\\\"<> ?[|]^{}`\\\"<> for a",
 	},
 	{request, "3.2.1", "two slashes in front are a path", "GET //b/c HTTP/1.1↵Host: a↵↵", "GET //b/c for a"},
 	{request, "3.2.1", "a URL within a path", "GET /http://b/ HTTP/1.1↵Host: a↵↵", "GET /http://b/ for a"},
 	{request, "3.2", "a fragment", "GET /a#b HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "3.2", "a fragment behind a query", "GET /?a#b HTTP/1.1↵Host: a↵↵", "400 target"},
+	{request, "3.2", "a fragment after a query", "GET /?a#b HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "3.2", "a control character", "GET /\x01 HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "3.2", "a NUL", "GET /\x00 HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "3.2", "DEL", "GET /\x7f HTTP/1.1↵Host: a↵↵", "400 target"},
@@ -114,7 +114,7 @@ var requestCases = []verdictCase{
 	{request, "RFC 3986 2.1", "a percent sign with one digit", "GET /%4 HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "RFC 3986 2.1", "a percent sign at the end", "GET /% HTTP/1.1↵Host: a↵↵", "400 target"},
 	{request, "RFC 3986 2.1", "the encoding of IIS", "GET /%u0041 HTTP/1.1↵Host: a↵↵", "400 target"},
-	{request, "RFC 3986 3.4", "a percent sign in a query is the origin's business", "GET /?100% HTTP/1.1↵Host: a↵↵", "GET / ?100% for a"},
+	{request, "RFC 3986 3.4", "a percent sign in a query is left to the origin", "GET /?100% HTTP/1.1↵Host: a↵↵", "GET / ?100% for a"},
 	{request, "3.2", "a path without its slash", "GET index.html HTTP/1.1↵Host: a↵↵", "400 target_form"},
 	{request, "3.2", "a query alone", "GET ?a HTTP/1.1↵Host: a↵↵", "400 target_form"},
 	{request, "3.2.2", "absolute form", "GET http://b.example/c?d HTTP/1.1↵Host: b.example↵↵", "GET /c ?d for b.example, absolute http"},
@@ -126,9 +126,9 @@ var requestCases = []verdictCase{
 	{request, "3.2.4", "OPTIONS in absolute form without a path means all", "OPTIONS http://b HTTP/1.1↵Host: b↵↵", "OPTIONS * for b, absolute http"},
 	{request, "3.2.4", "OPTIONS in absolute form with a query and no path", "OPTIONS http://b?c HTTP/1.1↵Host: b↵↵", "OPTIONS / ?c for b, absolute http"},
 	{request, "3.2.4", "OPTIONS in absolute form with a path", "OPTIONS http://b/ HTTP/1.1↵Host: b↵↵", "OPTIONS / for b, absolute http"},
-	{request, "3.2", "absolute form does without Host in HTTP/1.0", "GET http://b/ HTTP/1.0↵↵", "GET / for b, absolute http, 1.0, close after"},
-	{request, "3.2", "absolute form does not in HTTP/1.1", "GET http://b/ HTTP/1.1↵↵", "400 host_missing"},
-	{request, "3.2", "a bad Host beside absolute form", "GET http://b/ HTTP/1.1↵Host: a/b↵↵", "400 host"},
+	{request, "3.2", "absolute form needs no Host in HTTP/1.0", "GET http://b/ HTTP/1.0↵↵", "GET / for b, absolute http, 1.0, close after"},
+	{request, "3.2", "absolute form needs Host in HTTP/1.1", "GET http://b/ HTTP/1.1↵↵", "400 host_missing"},
+	{request, "3.2", "a bad Host together with absolute form", "GET http://b/ HTTP/1.1↵Host: a/b↵↵", "400 host"},
 	{request, "3.2.2", "another scheme", "GET ftp://b/ HTTP/1.1↵Host: b↵↵", "400 scheme"},
 	{request, "3.2.2", "a scheme without an authority", "GET mailto:b HTTP/1.1↵Host: b↵↵", "400 target_form"},
 	{request, "3.2.2", "http with one slash", "GET http:/b HTTP/1.1↵Host: b↵↵", "400 target_form"},
@@ -137,15 +137,15 @@ var requestCases = []verdictCase{
 	{request, "RFC 9110 4.2.1", "a port without a host", "GET http://:80/ HTTP/1.1↵Host: b↵↵", "400 authority"},
 	{request, "RFC 9110 4.2.4", "a user in the authority", "GET http://u@b/ HTTP/1.1↵Host: b↵↵", "400 userinfo"},
 	{request, "RFC 9110 4.2.4", "a user and a password", "GET http://u:p@b/ HTTP/1.1↵Host: b↵↵", "400 userinfo"},
-	{request, "RFC 9110 4.2.4", "an at sign in the path is none", "GET http://b/@c HTTP/1.1↵Host: b↵↵", "GET /@c for b, absolute http"},
+	{request, "RFC 9110 4.2.4", "an at sign in the path is not userinfo", "GET http://b/@c HTTP/1.1↵Host: b↵↵", "GET /@c for b, absolute http"},
 	{request, "3.2.2", "a fragment in absolute form", "GET http://b#c HTTP/1.1↵Host: b↵↵", "400 target"},
-	{request, "RFC 3986 3.2.3", "a port that is no number", "GET http://b:x/ HTTP/1.1↵Host: b↵↵", "400 authority"},
+	{request, "RFC 3986 3.2.3", "a port that is not a number", "GET http://b:x/ HTTP/1.1↵Host: b↵↵", "400 authority"},
 	{request, "RFC 3986 3.2.2", "a backslash in the authority", "GET http://b\\c/ HTTP/1.1↵Host: b↵↵", "400 authority"},
 	{request, "3.2.3", "CONNECT", "CONNECT b:443 HTTP/1.1↵Host: b:443↵↵", "CONNECT  for b:443, authority"},
 	{request, "RFC 9110 9.3.6", "CONNECT to an IPv6 address", "CONNECT [::1]:443 HTTP/1.1↵Host: b:443↵↵", "CONNECT  for [::1]:443, authority"},
 	{request, "RFC 9110 9.3.6", "CONNECT without a port", "CONNECT b HTTP/1.1↵Host: b↵↵", "400 authority"},
 	{request, "RFC 9110 9.3.6", "CONNECT with an empty port", "CONNECT b: HTTP/1.1↵Host: b↵↵", "400 authority"},
-	{request, "RFC 9110 9.3.6", "CONNECT with a port that cannot be", "CONNECT b:0 HTTP/1.1↵Host: b↵↵", "400 authority"},
+	{request, "RFC 9110 9.3.6", "CONNECT to port 0", "CONNECT b:0 HTTP/1.1↵Host: b↵↵", "400 authority"},
 	{request, "3.2.3", "CONNECT with a user", "CONNECT u@b:443 HTTP/1.1↵Host: b↵↵", "400 userinfo"},
 	{request, "3.2.3", "CONNECT with a path", "CONNECT /a HTTP/1.1↵Host: b↵↵", "400 target_form"},
 	{request, "3.2.3", "CONNECT with absolute form", "CONNECT http://b:80/ HTTP/1.1↵Host: b↵↵", "400 target_form"},
@@ -154,7 +154,7 @@ var requestCases = []verdictCase{
 	{request, "3.2.4", "asterisk form with another method", "GET * HTTP/1.1↵Host: a↵↵", "400 target_form"},
 	{request, "3.2.4", "asterisk with a path", "OPTIONS *a HTTP/1.1↵Host: a↵↵", "400 target_form"},
 
-	// Field lines.
+	// Header lines.
 	{request, "5", "white space around a value is no part of it", "GET / HTTP/1.1↵Host: \t a \t↵X:↵Y:b↵↵", "GET / for a"},
 	{request, "5", "tabs and obs-text in a value", get + "X: a\tb é \xff\x80↵↵", "GET / for a"},
 	{request, "RFC 9110 5.6.2", "all characters of a token in a name", get + "a0!#$%&'*+-.^_`|~: b↵↵", "GET / for a"},
@@ -171,10 +171,10 @@ var requestCases = []verdictCase{
 	{request, "5", "a name outside ASCII", get + "É: b↵↵", "400 field_name"},
 	{request, "5.2", "a folded line", get + "X: b↵ c↵↵", "400 folding"},
 	{request, "5.2", "a line folded with a tab", get + "X: b↵\tc↵↵", "400 folding"},
-	{request, "5.2", "a folded line that looks like a field", get + "X: b↵ Content-Length: 5↵↵", "400 folding"},
-	{request, "2.2", "white space before the first field", "GET / HTTP/1.1↵ Host: a↵↵", "400 folding"},
+	{request, "5.2", "a folded line that looks like a header", get + "X: b↵ Content-Length: 5↵↵", "400 folding"},
+	{request, "2.2", "white space before the first header", "GET / HTTP/1.1↵ Host: a↵↵", "400 folding"},
 	{request, "2.2", "a line of white space", get + " ↵↵", "400 folding"},
-	{request, "2.2", "a field that ends in a bare LF", "GET / HTTP/1.1↵Host: a\n↵", "400 bare_lf"},
+	{request, "2.2", "a header that ends in a bare LF", "GET / HTTP/1.1↵Host: a\n↵", "400 bare_lf"},
 	{request, "2.2", "an empty line that ends in a bare LF", get + "\n", "400 bare_lf"},
 	{request, "2.2", "all lines with bare LF", "GET / HTTP/1.1\nHost: a\n\n", "400 bare_lf"},
 	{request, "2.2", "a bare LF within a value", get + "X: b\nContent-Length: 5↵↵", "400 bare_lf"},
@@ -185,23 +185,23 @@ var requestCases = []verdictCase{
 	{request, "RFC 9110 5.5", "DEL in a value", get + "X: 0123\x7f56789↵↵", "400 field_value"},
 	{request, "RFC 9110 5.4", "128 fields", "GET / HTTP/1.1↵Host: a↵" + strings.Repeat("X: b↵", 127) + "↵", "GET / for a"},
 	{request, "RFC 9110 5.4", "129 fields", "GET / HTTP/1.1↵Host: a↵" + strings.Repeat("X: b↵", 128) + "↵", "431 field_count"},
-	{request, "RFC 9110 5.4", "a head at the limit", get + "X: " + strings.Repeat("a", 64<<10-32) + "↵↵", "GET / for a"},
-	{request, "RFC 9110 5.4", "a head beyond the limit", get + "X: " + strings.Repeat("a", 64<<10-31) + "↵↵", "431 head_size"},
-	{request, "RFC 9110 5.4", "a field that does not end", get + "X: " + strings.Repeat("a", 64<<10-28), "431 head_size"},
-	{request, "RFC 9110 5.4", "a field that may end yet", get + "X: " + strings.Repeat("a", 64<<10-29), "incomplete"},
-	{request, "3", "a head that has not come to its end", "GET / HTTP/1.1↵Host: a↵", "incomplete"},
+	{request, "RFC 9110 5.4", "a header section at the limit", get + "X: " + strings.Repeat("a", 64<<10-32) + "↵↵", "GET / for a"},
+	{request, "RFC 9110 5.4", "a header section beyond the limit", get + "X: " + strings.Repeat("a", 64<<10-31) + "↵↵", "431 head_size"},
+	{request, "RFC 9110 5.4", "a header that does not end", get + "X: " + strings.Repeat("a", 64<<10-28), "431 head_size"},
+	{request, "RFC 9110 5.4", "an incomplete header within the limit", get + "X: " + strings.Repeat("a", 64<<10-29), "incomplete"},
+	{request, "3", "incomplete headers", "GET / HTTP/1.1↵Host: a↵", "incomplete"},
 	{request, "3", "half a request line", "GET / HT", "incomplete"},
 	{request, "2.2", "half an empty line", "\r", "incomplete"},
-	{request, "9.3", "what is behind the head is left", get + "↵GET /2 HTTP/1.1↵Host: a↵↵", "GET / for a"},
+	{request, "9.3", "data after the headers is not consumed", get + "↵GET /2 HTTP/1.1↵Host: a↵↵", "GET / for a"},
 
 	// Host.
 	{request, "3.2", "no Host", "GET / HTTP/1.1↵↵", "400 host_missing"},
-	{request, "3.2", "two of them", get + "Host: b↵↵", "400 host_repeated"},
-	{request, "3.2", "the same one twice", get + "Host: a↵↵", "400 host_repeated"},
-	{request, "3.2", "two of them in HTTP/1.0", "GET / HTTP/1.0↵Host: a↵Host: b↵↵", "400 host_repeated"},
+	{request, "3.2", "two Host headers", get + "Host: b↵↵", "400 host_repeated"},
+	{request, "3.2", "the same Host twice", get + "Host: a↵↵", "400 host_repeated"},
+	{request, "3.2", "two Host headers in HTTP/1.0", "GET / HTTP/1.0↵Host: a↵Host: b↵↵", "400 host_repeated"},
 	{request, "3.2", "two in different cases", "GET / HTTP/1.1↵host: a↵HOST: b↵↵", "400 host_repeated"},
-	{request, "RFC 9110 4.2.1", "an empty one", "GET / HTTP/1.1↵Host:↵↵", "400 host"},
-	{request, "3.2", "two in one field", "GET / HTTP/1.1↵Host: a b↵↵", "400 host"},
+	{request, "RFC 9110 4.2.1", "an empty Host", "GET / HTTP/1.1↵Host:↵↵", "400 host"},
+	{request, "3.2", "two in one header", "GET / HTTP/1.1↵Host: a b↵↵", "400 host"},
 	{request, "3.2", "a path", "GET / HTTP/1.1↵Host: a/b↵↵", "400 host"},
 	{request, "3.2", "a scheme", "GET / HTTP/1.1↵Host: http://a↵↵", "400 host"},
 	{request, "3.2", "a user", "GET / HTTP/1.1↵Host: u@a↵↵", "400 host"},
@@ -223,10 +223,10 @@ var requestCases = []verdictCase{
 	{request, "RFC 3986 3.2.2", "an IPv6 address", "GET / HTTP/1.1↵Host: [2001:db8::1]:80↵↵", "GET / for [2001:db8::1]:80"},
 	{request, "RFC 3986 3.2.2", "an IPv6 address with IPv4 in it", "GET / HTTP/1.1↵Host: [::ffff:10.0.0.1]↵↵", "GET / for [::ffff:10.0.0.1]"},
 	{request, "RFC 3986 3.2.2", "an IPv6 address without brackets", "GET / HTTP/1.1↵Host: ::1↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "an IPv6 address that is none", "GET / HTTP/1.1↵Host: [1::2::3]↵↵", "400 host"},
+	{request, "RFC 3986 3.2.2", "an invalid IPv6 address", "GET / HTTP/1.1↵Host: [1::2::3]↵↵", "400 host"},
 	{request, "RFC 3986 3.2.2", "an IPv6 address with a zone", "GET / HTTP/1.1↵Host: [fe80::1%25eth0]↵↵", "400 host"},
 	{request, "RFC 3986 3.2.2", "a bracket that is not closed", "GET / HTTP/1.1↵Host: [::1↵↵", "400 host"},
-	{request, "RFC 3986 3.2.2", "something behind the bracket", "GET / HTTP/1.1↵Host: [::1]a↵↵", "400 host"},
+	{request, "RFC 3986 3.2.2", "something after the bracket", "GET / HTTP/1.1↵Host: [::1]a↵↵", "400 host"},
 
 	// The body of a request.
 	{request, "6.3", "a length", post + "Content-Length: 5↵↵hello", "POST / for a, 5 bytes"},
@@ -252,40 +252,40 @@ var requestCases = []verdictCase{
 	{request, "6.1", "chunked", post + "Transfer-Encoding: chunked↵↵0↵↵", "POST / for a, chunked"},
 	{request, "7", "codings are case-insensitive", post + "Transfer-Encoding: CHUNKed↵↵0↵↵", "POST / for a, chunked"},
 	{request, "6.3", "a length before chunked", post + "Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵", "400 length_and_coding"},
-	{request, "6.3", "a length behind chunked", post + "Transfer-Encoding: chunked↵Content-Length: 5↵↵0↵↵", "400 length_and_coding"},
-	{request, "6.3", "a length of 0 beside chunked", post + "Transfer-Encoding: chunked↵Content-Length: 0↵↵0↵↵", "400 length_and_coding"},
+	{request, "6.3", "a length after chunked", post + "Transfer-Encoding: chunked↵Content-Length: 5↵↵0↵↵", "400 length_and_coding"},
+	{request, "6.3", "a length of 0 together with chunked", post + "Transfer-Encoding: chunked↵Content-Length: 0↵↵0↵↵", "400 length_and_coding"},
 	{request, "6.1", "a coding in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Transfer-Encoding: chunked↵↵0↵↵", "400 coding_version"},
 	{request, "6.1", "a coding and a length in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Content-Length: 5↵Transfer-Encoding: chunked↵↵0↵↵", "400 coding_version"},
 	{request, "6.1", "another coding before chunked", post + "Transfer-Encoding: gzip, chunked↵↵", "501 coding_unknown"},
 	{request, "6.1", "another coding in a line before chunked", post + "Transfer-Encoding: gzip↵Transfer-Encoding: chunked↵↵", "501 coding_unknown"},
-	{request, "6.3", "another coding behind chunked", post + "Transfer-Encoding: chunked, gzip↵↵", "400 chunked_not_last"},
-	{request, "6.3", "another coding in a line behind chunked", post + "Transfer-Encoding: chunked↵Transfer-Encoding: gzip↵↵", "400 chunked_not_last"},
+	{request, "6.3", "another coding after chunked", post + "Transfer-Encoding: chunked, gzip↵↵", "400 chunked_not_last"},
+	{request, "6.3", "another coding in a line after chunked", post + "Transfer-Encoding: chunked↵Transfer-Encoding: gzip↵↵", "400 chunked_not_last"},
 	{request, "6.3", "another coding alone", post + "Transfer-Encoding: gzip↵↵", "400 chunked_not_last"},
-	{request, "6.3", "identity, which is no more", post + "Transfer-Encoding: identity↵↵", "400 chunked_not_last"},
+	{request, "6.3", "the obsolete identity coding", post + "Transfer-Encoding: identity↵↵", "400 chunked_not_last"},
 	{request, "6.3", "a name that only ends like chunked", post + "Transfer-Encoding: xchunked↵↵", "400 chunked_not_last"},
 	{request, "7", "chunked with a parameter", post + "Transfer-Encoding: chunked;a=b↵↵", "400 chunked_not_last"},
 	{request, "6.1", "chunked twice", post + "Transfer-Encoding: chunked, chunked↵↵", "400 coding_repeated"},
 	{request, "6.1", "chunked in two lines", post + "Transfer-Encoding: chunked↵Transfer-Encoding: chunked↵↵", "400 coding_repeated"},
-	{request, "6.1", "no coding in the field", post + "Transfer-Encoding:↵↵", "400 coding_syntax"},
+	{request, "6.1", "no coding in the header", post + "Transfer-Encoding:↵↵", "400 coding_syntax"},
 	{request, "6.1", "an empty element before chunked", post + "Transfer-Encoding: , chunked↵↵", "400 coding_syntax"},
-	{request, "6.1", "an empty element behind chunked", post + "Transfer-Encoding: chunked,↵↵", "400 coding_syntax"},
+	{request, "6.1", "an empty element after chunked", post + "Transfer-Encoding: chunked,↵↵", "400 coding_syntax"},
 	{request, "6.1", "chunked in quotes", post + "Transfer-Encoding: \"chunked\"↵↵", "400 coding_syntax"},
 	{request, "6.1", "a vertical tab before chunked", post + "Transfer-Encoding: \x0bchunked↵↵", "400 field_value"},
 	{request, "6.1", "a space within chunked", post + "Transfer-Encoding: chun ked↵↵", "400 chunked_not_last"},
 	{request, "RFC 9110 9.3.8", "TRACE with a body", "TRACE / HTTP/1.1↵Host: a↵Content-Length: 5↵↵hello", "400 trace_body"},
 	{request, "RFC 9110 9.3.8", "TRACE", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: 0↵↵", "TRACE / for a, forwards 0"},
 
-	// The connection, and other fields that are read.
+	// Connection and other interpreted headers.
 	{request, "9.6", "close", get + "Connection: close↵↵", "GET / for a, close after"},
 	{request, "9.6", "close in a list and in another case", get + "Connection: x,, CLOSE↵↵", "GET / for a, close after"},
-	{request, "RFC 9110 7.6.1", "a field named in Connection", get + "X: b↵Y: c↵Connection: y, z↵y: d↵↵", "GET / for a, drops Y y"},
+	{request, "RFC 9110 7.6.1", "a header named in Connection", get + "X: b↵Y: c↵Connection: y, z↵y: d↵↵", "GET / for a, drops Y y"},
 	{
-		request, "RFC 9110 7.6.1", "a known field named in a second Connection", get + "Cookie: b↵Connection: close↵Connection: cookie↵↵",
+		request, "RFC 9110 7.6.1", "a known header named in a second Connection", get + "Cookie: b↵Connection: close↵Connection: cookie↵↵",
 		"GET / for a, close after, drops Cookie",
 	},
 	{request, "RFC 9110 7.6.1", "Connection names Host", get + "Connection: host↵↵", "400 connection_option"},
 	{request, "RFC 9110 7.6.1", "Connection names Content-Length", post + "Connection: Content-Length↵Content-Length: 5↵↵", "400 connection_option"},
-	{request, "RFC 9110 7.6.1", "Connection with what is no token", get + "Connection: a b↵↵", "400 connection"},
+	{request, "RFC 9110 7.6.1", "Connection with an invalid token", get + "Connection: a b↵↵", "400 connection"},
 	{request, "RFC 9110 5.6.1", "an empty Connection", get + "Connection:↵↵", "GET / for a"},
 	{request, "RFC 9110 7.6.1", "128 options", get + "Connection: " + strings.Repeat("x,", 128) + "↵↵", "GET / for a"},
 	{request, "RFC 9110 7.6.1", "129 options", get + "Connection: " + strings.Repeat("x,", 129) + "↵↵", "431 connection_size"},
@@ -296,13 +296,13 @@ var requestCases = []verdictCase{
 	{request, "RFC 9110 10.1.1", "100-continue", post + "Expect: 100-Continue↵Content-Length: 5↵↵", "POST / for a, 5 bytes, waits for 100"},
 	{request, "RFC 9110 10.1.1", "100-continue without a body", get + "Expect: 100-continue↵↵", "GET / for a"},
 	{request, "RFC 9110 10.1.1", "100-continue in HTTP/1.0", "POST / HTTP/1.0↵Host: a↵Expect: 100-continue↵Content-Length: 5↵↵", "POST / for a, 5 bytes, 1.0, close after"},
-	{request, "RFC 9110 10.1.1", "other expectations are the origin's business", post + "Expect: more↵Content-Length: 5↵↵", "POST / for a, 5 bytes"},
+	{request, "RFC 9110 10.1.1", "other expectations are left to the origin", post + "Expect: more↵Content-Length: 5↵↵", "POST / for a, 5 bytes"},
 	{request, "RFC 9110 10.1.4", "TE: trailers", get + "TE: gzip;q=0.5, Trailers↵Connection: TE↵↵", "GET / for a, takes trailers, drops TE"},
 	{request, "RFC 9110 7.6.2", "Max-Forwards", "OPTIONS / HTTP/1.1↵Host: a↵Max-Forwards: 10↵↵", "OPTIONS / for a, forwards 10"},
 	{request, "RFC 9110 7.6.2", "Max-Forwards beyond 31 bits", "OPTIONS / HTTP/1.1↵Host: a↵Max-Forwards: 99999999999999999999↵↵", "OPTIONS / for a, forwards 2147483647"},
 	{request, "RFC 9110 7.6.2", "Max-Forwards of other methods is ignored", get + "Max-Forwards: x↵↵", "GET / for a"},
-	{request, "RFC 9110 7.6.2", "Max-Forwards that is no number", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: -1↵↵", "400 max_forwards"},
-	{request, "RFC 9110 7.6.2", "two of them", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: 1↵Max-Forwards: 1↵↵", "400 max_forwards"},
+	{request, "RFC 9110 7.6.2", "Max-Forwards that is not a number", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: -1↵↵", "400 max_forwards"},
+	{request, "RFC 9110 7.6.2", "two Max-Forwards headers", "TRACE / HTTP/1.1↵Host: a↵Max-Forwards: 1↵Max-Forwards: 1↵↵", "400 max_forwards"},
 
 	// Chunks.
 	{requestBody, "7.1", "one chunk", "5↵hello↵0↵↵", `"hello"`},
@@ -315,7 +315,7 @@ var requestCases = []verdictCase{
 	{requestBody, "7.1", "the largest size", "7fffffffffffffff↵hello", "incomplete"},
 	{requestBody, "7.1", "a size beyond 63 bits", "8000000000000000↵hello", "400 chunk_overflow"},
 	{requestBody, "7.1", "a size that overflows 64 bits to 5", "10000000000000005↵hello↵0↵↵", "400 chunk_overflow"},
-	{requestBody, "7.1", "what is behind the body is left", "0↵↵GET /", `"" rest "GET /"`},
+	{requestBody, "7.1", "data after the body is not consumed", "0↵↵GET /", `"" rest "GET /"`},
 	{requestBody, "7.1", "data that looks like a last chunk", "5↵0↵↵↵0↵↵", `"0\r\n\r\n"`},
 	{requestBody, "7.1", "an empty size", "↵hello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "an extension without a size", ";a↵0↵↵", "400 chunk_size"},
@@ -323,10 +323,10 @@ var requestCases = []verdictCase{
 	{requestBody, "7.1", "a plus sign", "+5↵hello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "a minus sign", "-5↵hello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "a space before the size", " 5↵hello↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a space behind the size", "5 ↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1", "a letter that is no digit", "5g↵hello↵0↵↵", "400 chunk_size"},
+	{requestBody, "7.1", "a space after the size", "5 ↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1", "a letter that is not a digit", "5g↵hello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "an underscore", "1_0↵0123456789abcdef↵0↵↵", "400 chunk_size"},
-	{requestBody, "7.1", "a NUL behind the size", "5\x00↵hello↵0↵↵", "400 chunk_size"},
+	{requestBody, "7.1", "a NUL after the size", "5\x00↵hello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "a size that ends in a bare LF", "5\nhello↵0↵↵", "400 chunk_size"},
 	{requestBody, "7.1", "a size that ends in a bare CR", "5\rhello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1", "two CR", "5\r↵hello↵0↵↵", "400 chunk_extension"},
@@ -345,27 +345,27 @@ var requestCases = []verdictCase{
 	{requestBody, "7.1.1", "an extension", "5;a↵hello↵0;b↵↵", `"hello"`},
 	{requestBody, "7.1.1", "an extension with a value", "5;a=bc;c=de↵hello↵0↵↵", `"hello"`},
 	{requestBody, "7.1.1", "an extension with a quoted value", `5;a="b;\"\\ é	";c↵hello↵0↵↵`, `"hello"`},
-	{requestBody, "7.1.1", "white space where it is bad, but must be read", "5 ; a = b	;c=\"d\" ;e↵hello↵0↵↵", `"hello"`},
+	{requestBody, "7.1.1", "bad white space that must be accepted", "5 ; a = b	;c=\"d\" ;e↵hello↵0↵↵", `"hello"`},
 	{requestBody, "7.1.1", "an empty extension", "5;↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "an empty extension before another", "5;;a↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a value without a name", "5;=a↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a name without its value", "5;a=↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a name that is no token", "5;a(b↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a value that is no token", "5;a=b(c↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1.1", "a name that is not a token", "5;a(b↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1.1", "a value that is not a token", "5;a=b(c↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "two values", "5;a=b=c↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "two names without a semicolon", "5;a b↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "an extension without its semicolon", "5 a↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "white space at the end", "5;a ↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "white space behind a value", "5;a=b ↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1.1", "white space after a value", "5;a=b ↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a quote that is not closed", "5;a=\"b↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a backslash before the line's end", "5;a=\"b\\↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "something behind the quotes", "5;a=\"b\"c↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1.1", "something after the quotes", "5;a=\"b\"c↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a bare LF in an extension", "5;a\nhello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "an extension that ends in two LF", "5;a\n\nhello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a value that ends in two LF", "5;a=b\n\nhello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a bare CR in an extension", "5;a\rb↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a bare LF in quotes", "5;a=\"\n\"↵hello↵0↵↵", "400 chunk_extension"},
-	{requestBody, "7.1.1", "a control character in quotes, behind a backslash", "5;a=\"\\\x01\"↵hello↵0↵↵", "400 chunk_extension"},
+	{requestBody, "7.1.1", "a control character in quotes, after a backslash", "5;a=\"\\\x01\"↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "no value before the next extension", "5;a=;b↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a control character in quotes", "5;a=\"\x01\"↵hello↵0↵↵", "400 chunk_extension"},
 	{requestBody, "7.1.1", "a line at the limit", "5;" + strings.Repeat("a", 4<<10-4) + "↵hello↵0↵↵", `"hello"`},
@@ -375,13 +375,13 @@ var requestCases = []verdictCase{
 
 	// Trailers.
 	{requestBody, "7.1.2", "a trailer", "0↵A: b↵↵", `"" trailers A: b`},
-	{requestBody, "7.1.2", "two trailers behind data", "5↵hello↵0↵A: b↵C:d↵↵rest", `"hello" trailers A: b, C: d rest "rest"`},
+	{requestBody, "7.1.2", "two trailers after data", "5↵hello↵0↵A: b↵C:d↵↵rest", `"hello" trailers A: b, C: d rest "rest"`},
 	{
 		requestBody, "RFC 9110 6.5.1", "trailers that must not be passed on",
 		"0↵A: b↵Content-Length: 5↵Transfer-Encoding: chunked↵Host: a↵Backhand-Hop: c↵backhand_x: c↵X-Forwarded-For: d↵Set-Cookie: e↵Connection: f↵ETag: g↵↵",
 		`"" trailers A: b, ETag: g`,
 	},
-	{requestBody, "7.1.2", "trailers that have not come to their end", "0↵A: b↵", "incomplete"},
+	{requestBody, "7.1.2", "incomplete trailers", "0↵A: b↵", "incomplete"},
 	{requestBody, "5.1", "a space before the colon", "0↵A : b↵↵", "400 space_before_colon"},
 	{requestBody, "5.2", "a folded trailer", "0↵A: b↵ c↵↵", "400 folding"},
 	{requestBody, "5.2", "white space before the first trailer", "0↵ A: b↵↵", "400 folding"},

@@ -15,7 +15,7 @@ func TestErrorNamesEachReasonOnce(t *testing.T) {
 		{"without a cause", New(ClientGone, nil), "client"},
 		{"with a cause", New(ClientGone, reset), "client: reset by peer"},
 		{"caused by the same", New(ClientGone, New(ClientGone, nil)), "client"},
-		{"caused by the same, which has a cause", New(ClientGone, New(ClientGone, reset)), "client: reset by peer"},
+		{"caused by the same reason with a cause", New(ClientGone, New(ClientGone, reset)), "client: reset by peer"},
 		{"caused by another", New(ClientGone, New(BodyTooLarge, nil)), "client: body_size"},
 	} {
 		if got := row.err.Error(); got != row.want {

@@ -14,7 +14,7 @@ const warning = "GOAWAY 2147483647 NO_ERROR, PING"
 
 func TestConnLifecycle(t *testing.T) {
 	for what, test := range map[string]func(c *client){
-		"what was on its way at the first GOAWAY is answered, and nothing behind the second": func(c *client) {
+		"streams in flight at the first GOAWAY are served, none after the second": func(c *client) {
 			c.post(1)
 			c.wants("")
 			c.conn.GoAway()
@@ -30,7 +30,7 @@ func TestConnLifecycle(t *testing.T) {
 			c.wants("1 200 END, EOF")
 			c.counted("")
 		},
-		"who does not answer the PING gets the second all the same": func(c *client) {
+		"the second GOAWAY is sent even without a PING reply": func(c *client) {
 			c.post(1)
 			c.wants("")
 			c.conn.GoAway()
@@ -39,7 +39,7 @@ func TestConnLifecycle(t *testing.T) {
 			_ = c.WriteRSTStream(1, http2.ErrCodeCancel)
 			c.wants("EOF")
 		},
-		"a new connection is left its first request, and an idle one is not waited for": func(c *client) {
+		"a new connection gets its first request, and an idle one closes at once": func(c *client) {
 			c.conn.GoAway()
 			c.get(1)
 			c.wants("1 200 END")
@@ -47,7 +47,7 @@ func TestConnLifecycle(t *testing.T) {
 			c.wants(warning)
 			c.wantsAfter(shortCloseDelay, "GOAWAY 1 NO_ERROR, EOF")
 		},
-		"idle time counts from the last stream, whatever else comes": func(c *client) {
+		"idle time counts from the last stream, despite other frames": func(c *client) {
 			time.Sleep(time.Minute)
 			c.get(1)
 			c.wants("1 200 END")
@@ -57,7 +57,7 @@ func TestConnLifecycle(t *testing.T) {
 			c.wantsAfter(15*time.Second, warning)
 			c.wantsAfter(shortCloseDelay, "GOAWAY 1 NO_ERROR, EOF")
 		},
-		"a head has its time from its first frame": func(c *client) {
+		"the header timeout starts with the first frame": func(c *client) {
 			time.Sleep(time.Minute)
 			_ = c.WriteRawFrame(headersFrame, 0, 1, nil)
 			c.wantsAfter(6*time.Second, "")
@@ -65,7 +65,7 @@ func TestConnLifecycle(t *testing.T) {
 			c.wantsAfter(4*time.Second, "GOAWAY 0 ENHANCE_YOUR_CALM, EOF")
 			c.counted("head_slow 1")
 		},
-		"also within that": func(c *client) {
+		"the header timeout applies within a frame": func(c *client) {
 			c.get(1)
 			c.unsent.Truncate(12)
 			c.wantsAfter(10*time.Second, "GOAWAY 0 ENHANCE_YOUR_CALM, EOF")
@@ -82,7 +82,7 @@ func TestConnLifecycle(t *testing.T) {
 	}
 }
 
-// Each is borne so often, and costs the connection before it was done a tenth more often.
+// Each flood is tolerated up to its limit, and closes the connection within 10% beyond it.
 func TestFloodLimits(t *testing.T) {
 	begin := func(c *client) { _ = c.WriteRawFrame(headersFrame, 0, 1, nil) }
 	for _, tc := range []struct {
@@ -92,8 +92,8 @@ func TestFloodLimits(t *testing.T) {
 		borne   uint32
 		counted string
 	}{
-		{"empty frames of a head", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, nil) }, 63, "head_frames 1"},
-		{"full ones", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, make([]byte, 2<<10)) }, 36, "head_size 1"},
+		{"empty CONTINUATION frames", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, nil) }, 63, "head_frames 1"},
+		{"full CONTINUATION frames", begin, func(c *client, _ uint32) { _ = c.WriteContinuation(1, false, make([]byte, 2<<10)) }, 36, "head_size 1"},
 		{"PING, unread", stuck, func(c *client, _ uint32) { _ = c.WritePing(false, [8]byte{}) }, maxQueuedControlFrames, "replies 1"},
 		{"SETTINGS, unread", stuck, func(c *client, _ uint32) { _ = c.WriteSettings() }, maxQueuedControlFrames, "replies 1"},
 		{"unknown frames", nil, func(c *client, _ uint32) { _ = c.WriteRawFrame(0x77, 0, 0, make([]byte, maxFrameSize)) }, 500, "overhead 1"},
@@ -161,7 +161,7 @@ func TestRefusedStreamsAreNotResets(t *testing.T) {
 	})
 }
 
-// stuck has a reply stay on the wire.
+// stuck blocks the connection with a reply that the client does not read.
 func stuck(c *client) {
 	c.stopsReading()
 	_ = c.WritePing(false, [8]byte{})
@@ -224,14 +224,14 @@ func TestHPACKBombFailsOnlyItsStream(t *testing.T) {
 		large := string(appendRawString([]byte("\x40\x01x"), bytes.Repeat([]byte("y"), 4000)))
 		_ = c.WriteRawFrame(headersFrame, flagEndHeaders|flagEndStream, 1, []byte(get+large+strings.Repeat("\xbe", 10_000)+"\x40\x01a\x01b"))
 		c.wants("1 431 END")
-		_ = c.WriteRawFrame(headersFrame, flagEndHeaders|flagEndStream, 3, []byte(get+"\xbe")) // the table is still the client's
+		_ = c.WriteRawFrame(headersFrame, flagEndHeaders|flagEndStream, 3, []byte(get+"\xbe")) // the dynamic table is still in sync
 		c.wants("3 200 END")
 		c.counted("head_size 1")
 	})
 }
 
-// Whatever comes, in whatever pieces: nothing panics or stays behind, x/net reads all that is sent, and a frame that it takes for the end
-// of the connection is never passed over.
+// For any input in any pieces: nothing panics or leaks, x/net can parse all output, and every frame
+// that x/net treats as a connection error is one here too.
 func FuzzFrames(f *testing.F) {
 	for _, seed := range []func(c *client){
 		func(c *client) { c.get(1, "cookie", "a=1"); c.get(3, "priority", "u=1") },
@@ -266,7 +266,7 @@ func FuzzFrames(f *testing.F) {
 				_, err = theirs.ReadFrame()
 			}
 			if _, fatal := err.(http2.ConnectionError); fatal && c.conn.connErr == nil {
-				t.Errorf("we go on where x/net says %v", err)
+				t.Errorf("the connection continues although x/net reports %v", err)
 			}
 		})
 	})

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// memWire is a wire in memory.
+// memWire is an in-memory transport.
 type memWire struct {
 	*io.PipeReader
 	mu     sync.Mutex
@@ -55,8 +55,8 @@ func (w *memWire) CloseWrite() {
 func (w *memWire) Delivered() bool { return true }
 func (w *memWire) Close() error    { close(w.closed); return w.PipeReader.Close() }
 
-// client is the other end of a connection in a synctest bubble, and its handler. It speaks by x/net's framer. What it writes is sent
-// by hears, in one piece.
+// client is the client end of a connection in a synctest bubble, and also its handler. It uses
+// x/net's framer. Its writes are buffered until hears sends them at once.
 type client struct {
 	*http2.Framer
 	t      *testing.T
@@ -76,7 +76,7 @@ func (c *client) StreamRefused()  {}
 func (c *client) Limits() *Limits { return &testLimits }
 func (c *client) Panicked(r any)  { c.panics <- r }
 
-// talk runs a test on a connection over which both have greeted.
+// talk runs a test on a connection after both prefaces.
 func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -116,7 +116,8 @@ func connect(t *testing.T, a *Account, serve func(*Stream)) *client {
 	return c
 }
 
-// hears sends what was written, and returns what has come when all is quiet.
+// hears flushes the client's writes, waits until all goroutines block, and describes the received
+// frames.
 func (c *client) hears() string {
 	c.t.Helper()
 	_, _ = c.unsent.WriteTo(c.to)
@@ -168,11 +169,11 @@ func describe(f http2.Frame) string {
 func (c *client) wants(want string) {
 	c.t.Helper()
 	if got := c.hears(); got != want {
-		c.t.Fatalf("there came\n%.500q, want\n%.500q", got, want)
+		c.t.Fatalf("got\n%.500q, want\n%.500q", got, want)
 	}
 }
 
-// wantsAfter is wants for what comes after just that time.
+// wantsAfter is like wants, for frames that arrive after exactly d.
 func (c *client) wantsAfter(d time.Duration, want string) {
 	c.t.Helper()
 	c.wants("")
@@ -198,7 +199,7 @@ func (c *client) stopsReading() {
 	c.wire.stuck = make(chan struct{})
 }
 
-// counted checks all that was counted.
+// counted checks all counters.
 func (c *client) counted(want string) {
 	c.t.Helper()
 	var got []string
@@ -208,11 +209,11 @@ func (c *client) counted(want string) {
 		}
 	}
 	if strings.Join(got, ", ") != want {
-		c.t.Errorf("counted are %q, want %q", got, want)
+		c.t.Errorf("got counters %q, want %q", got, want)
 	}
 }
 
-// literals is a block of these names and values, in turn, that needs no table.
+// literals encodes alternating names and values as a header block without indexing.
 func literals(fields ...string) []byte {
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
@@ -238,7 +239,7 @@ func (c *client) post(id uint32, more ...string) {
 
 func (c *client) data(id uint32, end bool, text string) { _ = c.WriteData(id, end, []byte(text)) }
 
-// upload writes so many bytes of a body.
+// upload writes n body bytes.
 func (c *client) upload(id uint32, n int) {
 	for ; n > 0; n -= maxFrameSize {
 		_ = c.WriteData(id, false, make([]byte, min(n, maxFrameSize)))
@@ -259,7 +260,8 @@ func say(s *Stream, text string) error {
 
 func hello(s *Stream) { _ = say(s, "hello") }
 
-// echo answers with the body and its trailers, or with 400 and as much as was read.
+// echo responds with the request body and trailers, or with 400 and the partial body after a read
+// error.
 func echo(s *Stream) {
 	b, err := io.ReadAll(s)
 	if err != nil {
@@ -271,7 +273,7 @@ func echo(s *Stream) {
 	_ = s.Finish(s.Trailers())
 }
 
-// untilGone answers nothing.
+// untilGone blocks until the client is gone, without responding.
 func untilGone(s *Stream) {
 	gone := make(chan struct{})
 	s.OnAbort(func() { close(gone) })

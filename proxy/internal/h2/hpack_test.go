@@ -78,6 +78,6 @@ func TestRepeatedHeaderEncodesToOneByte(t *testing.T) {
 	name, value := []byte("Content-Security-Policy"), []byte(strings.Repeat("default-src 'self'; ", 100))
 	e.appendHeader(nil, name, value)
 	if b := e.appendHeader(nil, name, value); len(b) != 1 {
-		t.Errorf("it takes %d", len(b))
+		t.Errorf("got %d bytes, want 1", len(b))
 	}
 }

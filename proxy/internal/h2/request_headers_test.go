@@ -15,7 +15,8 @@ import (
 	"backhand/proxy/h1"
 )
 
-// headOf returns the head that the fields make, with | for the end of a line, or the reason for which we or the codec refuse it.
+// headOf returns the HTTP/1 form of the headers with | for line ends, or the reason why this
+// package or h1 rejects them.
 func headOf(fields []string, ended bool) string {
 	var l headerList
 	new(dynamicTable).decode(literals(fields...), &l, testLimits.maxHeaderListSize())
@@ -45,10 +46,10 @@ func TestRequestHeaders(t *testing.T) {
 		want   string
 	}{
 		{"fields keep their order", get("x-b", "1", "user-agent", "a", "x-b", "2"), none, plain + "X-B: 1|User-Agent: a|X-B: 2||"},
-		{"crumbs are joined wherever they are", get("cookie", "a=1", "x", "y", "cookie", "b=2"), none, plain + "Cookie: a=1; b=2|X: y||"},
-		{"and count as one field", get(slices.Repeat([]string{"cookie", "a"}, 181)...), none, plain + "Cookie: a" + strings.Repeat("; a", 180) + "||"},
+		{"split cookies are joined in any position", get("cookie", "a=1", "x", "y", "cookie", "b=2"), none, plain + "Cookie: a=1; b=2|X: y||"},
+		{"split cookies count as one header", get(slices.Repeat([]string{"cookie", "a"}, 181)...), none, plain + "Cookie: a" + strings.Repeat("; a", 180) + "||"},
 		{"Host says the same as the authority", get("host", "EXAMPLE.com"), none, plain + "|"},
-		{"Host in its place", at("", "host", "example.com"), none, plain + "|"},
+		{"Host instead of the authority", at("", "host", "example.com"), none, plain + "|"},
 		{"Content-Length of 0 without a body", get("content-length", "0"), none, plain + "Content-Length: 0||"},
 		{"a body of known length", get("content-length", "5"), body, plain + "Content-Length: 5||"},
 		{"one of unknown length", get(), body, plain + "Transfer-Encoding: chunked||"},
@@ -82,7 +83,7 @@ func TestRequestHeaders(t *testing.T) {
 		{"Content-Length twice", get("content-length", "5", "content-length", "6"), body, "content_length"},
 		{"Transfer-Encoding", get("transfer-encoding", "chunked"), none, "connection"},
 		{"a line in a value", get("x", "y\r\nZ: 1"), none, "field_value"},
-		{"a line in a later crumb", get("cookie", "a", "cookie", "y\r\nZ: 1"), none, "field_value"},
+		{"a line break in a later cookie", get("cookie", "a", "cookie", "y\r\nZ: 1"), none, "field_value"},
 		{"a NUL in a value", get("x", "y\x00"), none, "field_value"},
 		{"a pseudo-header field among the others", get("x", "y", ":protocol", "websocket"), none, "field_name"},
 		{"an empty name", get("", "x"), none, "field_name"},
@@ -98,7 +99,8 @@ func TestRequestHeaders(t *testing.T) {
 	}
 }
 
-// A block that is taken has the fields that x/net finds in it, and its head is to net/http one request, which says what they say.
+// An accepted block has the same headers in x/net, and net/http parses its HTTP/1 form as one
+// equivalent request.
 func FuzzRequestHeaders(f *testing.F) {
 	f.Add([]byte("\x82\x86\x84\x41\x01a\x00\x01x\x03a b\x60\x01a\xbe"), true)
 	f.Add([]byte("\x3f\x45\x83\x87\x04\x02/x\x01\x01a\x5c\x015"), false)
@@ -125,7 +127,7 @@ func FuzzRequestHeaders(f *testing.F) {
 		}
 		theirs, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(head)))
 		if err != nil {
-			return // it has rules of its own for targets and for announced trailers
+			return // net/http has its own rules for targets and announced trailers
 		}
 		var p pseudoHeaders
 		_, _ = p.parse(l.fields)
@@ -134,7 +136,7 @@ func FuzzRequestHeaders(f *testing.F) {
 		}
 		for name := range theirs.Header {
 			sent := slices.ContainsFunc(l.fields, func(f headerField) bool { return strings.EqualFold(f.name, name) })
-			if !sent && !r.isWebSocket && name != "Cache-Control" { // which it makes of Pragma
+			if !sent && !r.isWebSocket && name != "Cache-Control" { // net/http derives it from Pragma
 				t.Fatalf("%q has got the field %s", l.fields, name)
 			}
 		}

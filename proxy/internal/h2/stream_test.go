@@ -22,7 +22,7 @@ func TestRequestBodies(t *testing.T) {
 		send func(c *client)
 		want string
 	}{
-		{"one in two frames passes", func(c *client) { c.post(1); c.data(1, false, "a"); c.data(1, true, "b") }, "1 200, 1 'ab' END"},
+		{"a body in two frames passes", func(c *client) { c.post(1); c.data(1, false, "a"); c.data(1, true, "b") }, "1 200, 1 'ab' END"},
 		{"trailers pass, announced or not", func(c *client) {
 			c.post(1)
 			c.data(1, false, "a")
@@ -30,16 +30,16 @@ func TestRequestBodies(t *testing.T) {
 		}, "1 200, 1 'a', 1 x-sum=1 END"},
 		{"a line in a trailer is refused", func(c *client) { c.post(1); c.headers(1, true, "x", "1\r\n\r\nGET /") }, refused},
 		{"a length without a body is refused", func(c *client) { c.get(1, "content-length", "5") }, refused},
-		{"one that is too short is refused", func(c *client) { c.post(1, "content-length", "5"); c.data(1, true, "abc") }, refused},
-		{"also if trailers end it", func(c *client) { c.post(1, "content-length", "5"); c.headers(1, true, "x", "1") }, refused},
-		{"one that turns out too long is never read in full", func(c *client) {
+		{"a short body is refused", func(c *client) { c.post(1, "content-length", "5"); c.data(1, true, "abc") }, refused},
+		{"a short body ended by trailers is refused", func(c *client) { c.post(1, "content-length", "5"); c.headers(1, true, "x", "1") }, refused},
+		{"an overlong body is never read in full", func(c *client) {
 			c.post(1, "content-length", "3")
 			c.data(1, false, "abc")
 			c.wants("")
 			c.data(1, true, "d")
 		}, "1 400, 1 'ab' END, 1 RST PROTOCOL_ERROR"},
-		{"one behind a length of 0 costs the stream", func(c *client) { c.post(1, "content-length", "0"); c.data(1, true, "a") }, "1 RST PROTOCOL_ERROR"},
-		{"who waits to be asked is asked once", func(c *client) {
+		{"data after a length of 0 resets the stream", func(c *client) { c.post(1, "content-length", "0"); c.data(1, true, "a") }, "1 RST PROTOCOL_ERROR"},
+		{"100 Continue is sent once", func(c *client) {
 			c.post(1, "expect", "100-Continue")
 			c.wants("1 100")
 			c.data(1, false, "")
@@ -150,7 +150,7 @@ func TestLargeHeadersUseContinuationFrames(t *testing.T) {
 }
 
 func TestReadyResponsesAreCoalesced(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with processors to spare nobody is waited for
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with idle processors, the writer does not wait for other streams
 	talk(t, hello, func(c *client) {
 		for i := range uint32(1000) {
 			if c.get(2*i + 1); i%10 == 9 {
@@ -179,7 +179,7 @@ func TestMostUrgentStreamGetsWindow(t *testing.T) {
 		for _, id := range []string{"11", "7", "5", "9", "3"} {
 			_ = c.WriteWindowUpdate(0, 5)
 			if got := c.hears(); !strings.HasPrefix(got, id+" 'hello'") {
-				t.Errorf("it is the turn of %s, and there came %q", id, got)
+				t.Errorf("want data of stream %s, got %q", id, got)
 			}
 		}
 	})
@@ -187,17 +187,17 @@ func TestMostUrgentStreamGetsWindow(t *testing.T) {
 
 func TestClosedWindow(t *testing.T) {
 	for what, test := range map[string]func(c *client){
-		"costs the stream in time": func(c *client) {
+		"times out the stream": func(c *client) {
 			c.wantsAfter(time.Minute, "1 RST CANCEL")
 			c.counted("window 1")
 		},
-		"also if it is opened by single bytes": func(c *client) {
+		"times out even if opened byte by byte": func(c *client) {
 			time.Sleep(40 * time.Second)
 			_ = c.WriteWindowUpdate(1, 1)
 			c.wants("1 'h'")
 			c.wantsAfter(20*time.Second, "1 RST CANCEL")
 		},
-		"but not while the client sends": func(c *client) {
+		"does not time out while the client sends": func(c *client) {
 			for range 20 {
 				c.data(1, false, "x")
 				c.wantsAfter(50*time.Second, "")
@@ -222,7 +222,8 @@ func TestClosedWindow(t *testing.T) {
 	}
 }
 
-// Whoever writes for all is not kept by a client that reads nothing, and little waits for that client.
+// A client that reads nothing does not block the writer beyond its deadline, and little data is
+// queued for it.
 func TestWriteDeadlineOnBlockedConn(t *testing.T) {
 	talk(t, func(s *Stream) {
 		begun := time.Now()
@@ -257,7 +258,7 @@ func TestPanicEndsOneStreamEvenWithTheMutexHeld(t *testing.T) {
 		c.get(1)
 		c.wants("1 200, 1 RST INTERNAL_ERROR")
 		if r := <-c.panics; r != "oops" {
-			t.Errorf("told of %v", r)
+			t.Errorf("got panic %v, want oops", r)
 		}
 		c.setWindow(5)
 		c.get(3)
@@ -271,7 +272,7 @@ func TestStoppedWatchIsNotCalled(t *testing.T) {
 			watching := true // the race detector sees a late call, too
 			s.OnAbort(func() {
 				if !watching {
-					t.Error("it is called late")
+					t.Error("the callback ran after stop")
 				}
 			})
 			runtime.Gosched()

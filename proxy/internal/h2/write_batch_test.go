@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// beside returns another client of the same server, and what ends it.
+// beside returns another client of the same server, and a function that closes it.
 func (c *client) beside() (_ *client, end func()) {
 	from, to := io.Pipe()
 	o := &client{t: c.t, to: to, serve: c.serve, panics: c.panics}

@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// Which credentials and challenges stand for a login that belongs to the connection.
 func TestListsConnAuth(t *testing.T) {
 	for value, want := range map[string]bool{
 		"NTLM":                     true,
@@ -41,17 +40,17 @@ func TestListsConnAuth(t *testing.T) {
 	}
 }
 
-// Whatever stands before it, a challenge of its own is found; and letters mean the same in both cases.
+// An NTLM challenge is found after any prefix, and matching ignores case.
 func FuzzListsConnAuth(f *testing.F) {
 	for _, s := range []string{"", `Basic realm="x"`, `a="\`, `"a" "`, "NTLM", "ntlm=,"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, before string) {
 		if !ListsConnAuth([]byte(before + ", NTLM")) {
-			t.Errorf("behind %q, NTLM is not found", before)
+			t.Errorf("NTLM was not found after %q", before)
 		}
 		if is := ListsConnAuth([]byte(strings.ToValidUTF8(before, "?"))); is != ListsConnAuth([]byte(asciiUpper(before))) {
-			t.Errorf("%q: %v, and in upper case not", before, is)
+			t.Errorf("%q: got %v, but the opposite in upper case", before, is)
 		}
 	})
 }

@@ -21,7 +21,7 @@ type forwardingCase struct {
 
 var forwardingCases = []forwardingCase{
 	{
-		"a client's own word does not count", "192.0.2.7", false,
+		"an untrusted client's headers are ignored", "192.0.2.7", false,
 		[]string{"X-Forwarded-For: 1.2.3.4", "Forwarded: for=1.2.3.4", "X-Forwarded-Proto: https", "X-Forwarded-Host: evil"},
 		"192.0.2.7", "192.0.2.7", "http", "example.com", "for=192.0.2.7;host=example.com;proto=http",
 	},
@@ -48,7 +48,7 @@ var forwardingCases = []forwardingCase{
 		"for=10.9.0.3, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
-		"what is left of a word that is no address was vouched for by nobody", "10.9.0.1", false,
+		"entries left of an invalid address are not trusted", "10.9.0.1", false,
 		[]string{"X-Forwarded-For: 192.0.2.7, unknown, 10.9.0.2"},
 		"10.9.0.2", "192.0.2.7, unknown, 10.9.0.2, 10.9.0.1", "http", "example.com",
 		"for=192.0.2.7, for=10.9.0.2, for=10.9.0.1;host=example.com;proto=http",
@@ -60,18 +60,18 @@ var forwardingCases = []forwardingCase{
 		`for="[2001:db8::7]:4711";proto=HTTPS;host="a.example:1", for=10.9.0.2;by=_x, for="[2001:db8:9::1]";host="a.example:1";proto=https`,
 	},
 	{
-		"a Forwarded that tells another story is made anew", "10.9.0.1", false,
+		"a conflicting Forwarded is rebuilt", "10.9.0.1", false,
 		[]string{"Forwarded: for=1.2.3.4;proto=https;host=evil", "X-Forwarded-For: 192.0.2.7"},
 		"192.0.2.7", "192.0.2.7, 10.9.0.1", "http", "example.com",
 		"for=192.0.2.7, for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
-		"a malformed Forwarded says nothing", "10.9.0.1", false,
+		"a malformed Forwarded is ignored", "10.9.0.1", false,
 		[]string{`Forwarded: for="1.2.3.4`},
 		"10.9.0.1", "10.9.0.1", "http", "example.com", "for=10.9.0.1;host=example.com;proto=http",
 	},
 	{
-		"fields that Connection names were not for us", "10.9.0.1", false,
+		"headers that Connection names are ignored", "10.9.0.1", false,
 		[]string{"Connection: x-forwarded-for, close", "Connection: Forwarded", "X-Forwarded-For: 1.2.3.4", "Forwarded: for=1.2.3.4"},
 		"10.9.0.1", "10.9.0.1", "http", "example.com", "for=10.9.0.1;host=example.com;proto=http",
 	},
@@ -120,7 +120,7 @@ func TestForwarding(t *testing.T) {
 			"X-Forwarded-For": {tc.xff}, "X-Forwarded-Proto": {tc.proto}, "X-Forwarded-Host": {tc.xhost}, "Forwarded": {tc.f + ";by=_backhand-feedface"},
 		}
 		if d := cmp.Diff(want, out); d != "" || f.Client.String() != tc.client {
-			t.Errorf("%s: client %v, want %s; fields (-want +got):\n%s", tc.what, f.Client, tc.client, d)
+			t.Errorf("%s: client %v, want %s; headers (-want +got):\n%s", tc.what, f.Client, tc.client, d)
 		}
 	}
 }

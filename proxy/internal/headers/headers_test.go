@@ -31,11 +31,11 @@ func TestRequestValues(t *testing.T) {
 		"x-USER": {"7", "8"}, "accept": {"a", "b"}, "X-Empty": {""}, "x-use": nil, "X-Hidden": nil, "": nil,
 	} {
 		if d := cmp.Diff(want, f.AppendHeader(nil, name)); d != "" {
-			t.Errorf("fields %s (-want +got):\n%s", name, d)
+			t.Errorf("headers %s (-want +got):\n%s", name, d)
 		}
 	}
 	if got := (&RequestValues{}).AppendHeader(nil, "accept"); got != nil {
-		t.Errorf("there is %q in no fields", got)
+		t.Errorf("got %q without any headers, want nil", got)
 	}
 }
 
@@ -91,12 +91,12 @@ func FuzzGRPCTimeout(f *testing.F) {
 	})
 }
 
-// sectionOf parses fields.
+// sectionOf parses header lines.
 func sectionOf(lines ...string) *h1.Section {
 	return &requestOf(lines...).Section
 }
 
-// requestOf parses the head of a GET for example.com.
+// requestOf parses a GET for example.com with these header lines.
 func requestOf(lines ...string) *h1.Request {
 	req := new(h1.Request)
 	head := "GET / HTTP/1.1\r\nHost: example.com\r\n"

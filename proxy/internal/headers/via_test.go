@@ -76,7 +76,7 @@ func TestViaWithoutAgents(t *testing.T) {
 	}
 }
 
-// What is left of a line is a part of it, in order, and names no agent; once more, nothing changes.
+// The result is an ordered part of the line that names no agent, and filtering is idempotent.
 func FuzzVia(f *testing.F) {
 	f.Add("1.1 a (b, c), 1.1 backhand-01234567")
 	f.Fuzz(func(t *testing.T, s string) {

@@ -10,11 +10,11 @@ import (
 func TestALongTailIsNotOverdue(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
-		every       int // one of so many takes 150 ms, the others 50
+		every       int // one in this many requests takes 150 ms, the others 50 ms
 		least, most time.Duration
 	}{
-		"what every fourth takes is ordinary": {4, 130 * ms, 150 * ms},
-		"what one of fifty takes is not":      {50, 50 * ms, 60 * ms},
+		"one slow request in four is normal":      {4, 130 * ms, 150 * ms},
+		"one slow request in fifty is not normal": {50, 50 * ms, 60 * ms},
 	} {
 		var p RouteLatency
 		for i := 1; i <= 1000; i++ {
@@ -25,12 +25,12 @@ func TestALongTailIsNotOverdue(t *testing.T) {
 			}
 		}
 		if got := time.Duration(p.P90.Load()); got < c.least || got > c.most {
-			t.Errorf("%s: %v counts as long, want %v to %v", name, got, c.least, c.most)
+			t.Errorf("%s: got P90 %v, want %v to %v", name, got, c.least, c.most)
 		}
 	}
 }
 
-// A member that still has its static files at hand is slow by its average.
+// A member that still serves static files quickly is an outlier by its average latency.
 func TestIsOutlierWithSomeTimelyResponses(t *testing.T) {
 	now := time.Now()
 	for latency, want := range map[time.Duration]bool{3 * usualTime: false, 5 * usualTime: true} {
@@ -42,7 +42,7 @@ func TestIsOutlierWithSomeTimelyResponses(t *testing.T) {
 			farm = append(farm, &node.Member{Live: live})
 		}
 		if got := new(RouteLatency).IsOutlier(farm[0].Live, farm, now, time.Second); got != want {
-			t.Errorf("at %v it lags: %v", latency, got)
+			t.Errorf("latency %v: IsOutlier = %v", latency, got)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestAuthFailuresAreBounded(t *testing.T) {
 	}
 	d.Clear(idOf(fmt.Sprint("node", 10*maxTrackedNodes-1)))
 	if n := int(d.n.Load()); n != maxTrackedNodes-1 || add(10*maxTrackedNodes-1, now.Add(time.Hour)) {
-		t.Errorf("%d nodes are remembered after one believed us, want %d", n, maxTrackedNodes-1)
+		t.Errorf("got %d tracked nodes after one accepted a hop, want %d", n, maxTrackedNodes-1)
 	}
 }
 

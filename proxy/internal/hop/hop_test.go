@@ -16,7 +16,7 @@ func TestParseInfo(t *testing.T) {
 	id, _ := node.ParseID(someID)
 	want := Info{Sender: id, Farm: "web", Client: netip.MustParseAddr("192.0.2.7"), Proto: "https"}
 	if err != nil || h != want {
-		t.Errorf("parseHop(%q) = %+v, %v; want %+v", good, h, err, want)
+		t.Errorf("ParseInfo(%q) = %+v, %v; want %+v", good, h, err, want)
 	}
 	for _, tc := range []struct {
 		what, line string
@@ -39,7 +39,7 @@ func TestParseInfo(t *testing.T) {
 		{"300 bytes", good + strings.Repeat(" ", 300)},
 	} {
 		if h, err := ParseInfo(tc.line); err == nil {
-			t.Errorf("%s: %q is taken for %+v", tc.what, tc.line, h)
+			t.Errorf("%s: %q parsed as %+v, want an error", tc.what, tc.line, h)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestParseLoad(t *testing.T) {
 		{"n=007 c=04 mu=1.50", node.Load{InFlight: 7, Slots: 4, Mu: 1.5}},
 	} {
 		if got, ok := ParseLoad(tc.line); !ok || got != tc.want {
-			t.Errorf("%q is taken for %+v, %v; want %+v", tc.line, got, ok, tc.want)
+			t.Errorf("ParseLoad(%q) = %+v, %v; want %+v", tc.line, got, ok, tc.want)
 		}
 	}
 	good := "n=7 c=4 mu=18.3"
@@ -54,7 +54,7 @@ func TestParseLoad(t *testing.T) {
 		{"digits of another script", "n=\u0661 c=4 mu=1"},
 	} {
 		if got, ok := ParseLoad(tc.line); ok {
-			t.Errorf("%s: %q is taken for %+v", tc.what, tc.line, got)
+			t.Errorf("%s: %q parsed as %+v, want a failure", tc.what, tc.line, got)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestAppendLoad(t *testing.T) {
 	}
 }
 
-// Whatever a meter may say can be written and read, and comes out as it was to six digits.
+// Any meter reading survives a round trip to six digits.
 func TestLoadRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := node.Load{
@@ -102,17 +102,17 @@ func FuzzLoad(f *testing.F) {
 		l, ok := ParseLoad(s)
 		if !ok {
 			if l != (node.Load{}) {
-				t.Errorf("%q is no load, and still says %+v", s, l)
+				t.Errorf("invalid input %q returned %+v, want the zero Load", s, l)
 			}
 			return
 		}
 		for _, v := range []float64{l.InFlight, l.Slots, l.Mu} {
 			if !(v >= 0 && v <= maxNumber) {
-				t.Errorf("%q is taken for %+v", s, l)
+				t.Errorf("%q parsed as %+v, which is out of range", s, l)
 			}
 		}
 		if again, ok := ParseLoad(string(AppendLoad(nil, l))); l.Slots >= 1/maxNumber && !ok {
-			t.Errorf("%q is taken for %+v, which is written as %+v", s, l, again)
+			t.Errorf("%q parsed as %+v, but its round trip failed with %+v", s, l, again)
 		}
 	})
 }
@@ -126,6 +126,6 @@ func TestLoadHeaderAllocatesNothing(t *testing.T) {
 			t.Fatalf("%q is not understood", buf)
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations", n)
 	}
 }

@@ -75,16 +75,16 @@ func TestFileIsReloaded(t *testing.T) {
 		t.Helper()
 		now = now.Add(reloadInterval)
 		if err := f.Check("sha1", password, 1, now); (err == nil) != in || (f.Err(now) == nil) != sound {
-			t.Errorf("%s: %v; of the file: %v", what, err, f.Err(now))
+			t.Errorf("%s: got %v, and file error %v", what, err, f.Err(now))
 		}
 	}
 	want("at first", true, true)
 	write(t, f.path, strings.Replace(sample, "sha1:", "#", 1))
-	want("who is taken out is not remembered", false, true)
+	want("a removed user is not cached", false, true)
 	write(t, f.path, "nonsense\n"+sample)
-	want("a bad line costs only itself", true, false)
+	want("a bad line does not affect other lines", true, false)
 	_ = os.Remove(f.path)
-	want("without the file nobody is let in", false, false)
+	want("a missing file rejects all users", false, false)
 }
 
 // slow is a hash that takes a second.
@@ -132,10 +132,10 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		us, mistakes := parse([]byte(text))
 		if us.decoy == nil && mistakes == nil {
-			t.Error("neither a user nor a mistake")
+			t.Error("got neither a user nor an error")
 		}
 		if us.decoy != nil && !strings.Contains(text, "$1") && us.decoy.hash.MatchesPassword("another") { // bcrypt from 10 on takes long
-			t.Error("any password is right")
+			t.Error("a wrong password matches")
 		}
 	})
 }

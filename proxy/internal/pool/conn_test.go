@@ -57,7 +57,7 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 	return c, m
 }
 
-// arrives waits until something has arrived at our end, if that is a socket.
+// arrives waits until data is readable on c, if it is a socket.
 func arrives(t *testing.T, c *Conn) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); c.Peek() == socket.PeekEmpty; runtime.Gosched() {
@@ -99,7 +99,7 @@ func TestClosedByPeer(t *testing.T) {
 				}
 				c.uses = 1
 				if c.ClosedByPeer() {
-					t.Fatal("it counts as closed from the beginning")
+					t.Fatal("a new connection is reported as closed")
 				}
 				if row.does != nil {
 					row.does(m)
@@ -107,7 +107,7 @@ func TestClosedByPeer(t *testing.T) {
 				}
 				got := c.ClosedByPeer()
 				for try := 0; kind == "pipe" && got != row.want && try < 10000; try++ {
-					got = c.ClosedByPeer() // the other end's goroutine may not have come to it
+					got = c.ClosedByPeer() // the peer's goroutine may not have run yet
 				}
 				if got != row.want {
 					t.Errorf("closed: %v, want %v", got, row.want)
@@ -115,7 +115,7 @@ func TestClosedByPeer(t *testing.T) {
 				if row.does == nil {
 					writes(m)
 					if _, err := io.ReadFull(c.Conn(), make([]byte, 1)); err != nil {
-						t.Errorf("reading after it was looked at: %v", err)
+						t.Errorf("read after ClosedByPeer: %v", err)
 					}
 				}
 			})
@@ -129,14 +129,14 @@ func TestClosedByPeerOfANewTLSConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	if arrives(t, c); c.ClosedByPeer() {
-		t.Error("it counts as closed since tickets for other sessions came")
+		t.Error("session tickets made the connection look closed")
 	}
 }
 
 func TestClosedByPeerReadsNothing(t *testing.T) {
 	c, m := memberPair(t, "TCP")
 	if c.ClosedByPeer() {
-		t.Fatal("it is closed")
+		t.Fatal("an open connection is reported as closed")
 	}
 	if _, err := io.WriteString(m, "x"); err != nil {
 		t.Fatal(err)
@@ -144,14 +144,14 @@ func TestClosedByPeerReadsNothing(t *testing.T) {
 	arrives(t, c)
 	b := make([]byte, 1)
 	if !c.ClosedByPeer() || c.TCP() == nil {
-		t.Fatal("want what was sent to be seen on a TCP connection")
+		t.Fatal("ClosedByPeer did not see the unexpected data on a TCP connection")
 	}
 	if n, err := c.Conn().Read(b); n != 1 || err != nil {
-		t.Errorf("read %d, %v, want what was looked at", n, err)
+		t.Errorf("read %d, %v; want the peeked byte", n, err)
 	}
 	// A deadline that has passed does not hide anything.
 	_ = c.Conn().SetReadDeadline(time.Unix(1, 0))
 	if _, err := c.Conn().Read(b); !errors.Is(err, os.ErrDeadlineExceeded) || c.ClosedByPeer() {
-		t.Errorf("%v, want the connection to be open behind its deadline", err)
+		t.Errorf("got %v, want a timeout and an open connection", err)
 	}
 }

@@ -8,20 +8,21 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// Who answers is there, however little he takes. The rows are what TCP_INFO says once a second of connections between two hosts.
+// A host that acknowledges packets is alive, however little it reads. Each case gives the TCP_INFO
+// of a connection for each second.
 func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 	ms := func(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 	for _, row := range []struct {
 		name string
 		at   func(second int) tcpInfo
-		gone int // in which second; 0: never
+		gone int // second in which the host counts as dead; 0: never
 	}{
-		{"nothing is under way for long", func(s int) tcpInfo { return tcpInfo{sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * s)} }, 0},
+		{"a long idle period", func(s int) tcpInfo { return tcpInfo{sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * s)} }, 0},
 		{"data flow", func(int) tcpInfo { return tcpInfo{hasUnackedData: true, sinceLastSend: ms(0), sinceLastAck: ms(12)} }, 0},
 		{"the window is closed, and probes are answered ever less often", func(s int) tcpInfo {
 			return tcpInfo{sinceLastSend: ms(1000 * s), sinceLastAck: ms(1000 * s % 6700)}
 		}, 0},
-		{"data were sent again into a window that closed, and each time acknowledged without being taken", func(s int) tcpInfo {
+		{"retransmissions into a closed window are acknowledged", func(s int) tcpInfo {
 			return tcpInfo{hasUnackedData: true, sinceLastSend: ms(1000*s%6700 + 4), sinceLastAck: ms(1000 * s % 6700)}
 		}, 0},
 		{"one probe in two is lost", func(s int) tcpInfo {
@@ -36,10 +37,10 @@ func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 		{"one probe is unanswered, and the next is far off", func(s int) tcpInfo {
 			return tcpInfo{unackedProbes: 1, sinceLastSend: ms(30000 + 1000*s), sinceLastAck: ms(13000 + 1000*s)}
 		}, 11},
-		{"data are sent again and again, and nobody answers", func(s int) tcpInfo {
+		{"retransmissions are not acknowledged", func(s int) tcpInfo {
 			return tcpInfo{hasUnackedData: true, sinceLastSend: ms(300), sinceLastAck: ms(12000 + 1000*s)}
 		}, 4},
-		{"the window is closed, and nobody answers the probes", func(s int) tcpInfo {
+		{"window probes are not acknowledged", func(s int) tcpInfo {
 			return tcpInfo{unackedProbes: max(0, s-2), sinceLastSend: ms(9000 + 1000*s), sinceLastAck: ms(2000 + 1000*s)}
 		}, 6},
 	} {
@@ -55,7 +56,7 @@ func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 	}
 }
 
-// The network was parted while the connection was idle, and has healed.
+// A network partition occurred and healed while the connection was idle.
 func TestConnectionLostWhileIdleFailsNoRequest(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -71,6 +72,6 @@ func TestConnectionLostWhileIdleFailsNoRequest(t *testing.T) {
 	c.hostDead.Store(true)
 	_ = nc.Close()
 	if err := c.Cause(c.RoundTrip(socket.NewBuffer(socket.DefaultBufferSize), true, time.Second)); err != socket.ErrStaleConn {
-		t.Errorf("%v, want that another connection is taken", err)
+		t.Errorf("got %v, want ErrStaleConn", err)
 	}
 }

@@ -51,9 +51,9 @@ func TestOpenReportsDialResults(t *testing.T) {
 		told []string
 		own  bool
 	}{
-		{"that work", nil, []string{"<nil>"}, false},
-		{"that the member refuses", refused, []string{refused.Error()}, false},
-		{"not if we have no port left", noPort, nil, true},
+		{"success", nil, []string{"<nil>"}, false},
+		{"connection refused", refused, []string{refused.Error()}, false},
+		{"port exhaustion is not reported", noPort, nil, true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			ps := NewSet(Config{Dial: func(context.Context, netip.Addr, string) (net.Conn, error) {
@@ -65,7 +65,7 @@ func TestOpenReportsDialResults(t *testing.T) {
 			var told []error
 			c, err := p.Open(t.Context(), ConnRequest{}, func(err error) { told = append(told, err) })
 			if d := cmp.Diff(row.told, texts(told)); d != "" {
-				t.Errorf("told (-want +got):\n%s", d)
+				t.Errorf("reported results (-want +got):\n%s", d)
 			}
 			de, failed := errors.AsType[*DialError](err)
 			if failed != (row.err != nil) || (c == nil) != failed {
@@ -81,7 +81,7 @@ func TestOpenReportsDialResults(t *testing.T) {
 	}
 }
 
-// lateContext is one whose deadline has passed, and whose timer did not notice.
+// lateContext is a context whose deadline has passed but whose timer has not fired.
 type lateContext struct{ context.Context }
 
 func (lateContext) Deadline() (time.Time, bool) { return time.Now().Add(-1), true }
@@ -92,7 +92,7 @@ func TestRequestDeadlineIsNotMemberFailure(t *testing.T) {
 	}})
 	defer ps.CloseIdle()
 	p := ps.PoolFor(Destination{Addr: memberAddr, Kind: ToOrigin}, &Options{}, time.Second)
-	_, err := p.Open(lateContext{t.Context()}, ConnRequest{}, func(err error) { t.Errorf("told %v", err) })
+	_, err := p.Open(lateContext{t.Context()}, ConnRequest{}, func(err error) { t.Errorf("unexpected dial result %v", err) })
 	if err != context.DeadlineExceeded {
 		t.Errorf("got %v, want the context's error", err)
 	}
@@ -105,7 +105,7 @@ func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 		l.reach = &Options{ProxyProtocol: 1, Conns: 1}
 		o := l.start(t.Context(), []byte(memberHeader))
 		if o.now().done {
-			t.Fatal("the connection was there before its header was sent")
+			t.Fatal("Open returned before the PROXY header was sent")
 		}
 		b := make([]byte, len(memberHeader))
 		if _, err := io.ReadFull(l.peers[0], b); err != nil || string(b) != memberHeader {
@@ -115,14 +115,14 @@ func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 		if c == nil {
 			t.Fatalf("got %+v", o.now())
 		}
-		time.Sleep(2 * time.Second) // the deadline of the header is not that of what follows
+		time.Sleep(2 * time.Second) // the header's deadline must not apply to later I/O
 		go func() { _, _ = io.WriteString(c.Conn(), "x") }()
 		if _, err := io.ReadFull(l.peers[0], b[:1]); err != nil {
 			t.Error(err)
 		}
 		waits := l.start(t.Context(), []byte(memberHeader))
 		c.Release(time.Now())
-		l.wantStats(1, 0, 0) // that of the second
+		l.wantStats(1, 0, 0) // the second request's connection
 		l.wantClosed(true)
 		if _, err := io.ReadFull(l.peers[1], b); err != nil || string(b) != memberHeader || waits.now().conn == nil {
 			t.Errorf("the member got %q, %v; the second got %+v", b, err, waits.now())
@@ -130,7 +130,7 @@ func TestOpenSendsProxyHeaderFirst(t *testing.T) {
 	})
 }
 
-// The time to connect is for all: TCP, PROXY header and TLS.
+// The connect timeout covers TCP, the PROXY header and TLS together.
 func TestOpenTimesOut(t *testing.T) {
 	for _, row := range []struct {
 		name string
@@ -150,7 +150,7 @@ func TestOpenTimesOut(t *testing.T) {
 				got := o.now()
 				de, ok := errors.AsType[*DialError](got.err)
 				if !ok || !de.Timeout() || got.took != time.Second || len(l.told) != 0 {
-					t.Errorf("got %+v, told %v, want a time-out after 1 s, which alone says nothing", got, l.told)
+					t.Errorf("got %+v, reported %v; want a timeout after 1 s and no report for a single timeout", got, l.told)
 				}
 				l.wantStats(0, 0, 0)
 				if !row.dark {
@@ -165,7 +165,7 @@ func TestOpenTimesOut(t *testing.T) {
 				o := l.start(ctx, row.hdr)
 				cancel()
 				if got := o.now(); got.err != context.Canceled || len(l.told) != 0 {
-					t.Errorf("got %+v, told %v, want it to end with the client", got, l.told)
+					t.Errorf("got %+v, reported %v; want context.Canceled and no report", got, l.told)
 				}
 				l.wantStats(0, 0, 0)
 			})
@@ -173,12 +173,13 @@ func TestOpenTimesOut(t *testing.T) {
 	}
 }
 
-// tlsMember is a web server on loopback that speaks TLS, as origin.test and 127.0.0.1. Each connection gets one byte.
+// tlsMember is a web server on loopback that speaks TLS, as origin.test and 127.0.0.1. Each
+// connection gets one byte.
 type tlsMember struct {
 	addr   string
 	roots  *x509.CertPool
 	states chan tls.ConnectionState
-	before string // what each connection begins with
+	before string // the expected prefix of each connection
 }
 
 func newTLSMember(t *testing.T, before string) *tlsMember {
@@ -222,7 +223,7 @@ func TestOpenTLS(t *testing.T) {
 		host   string // in the member's address; "" is 127.0.0.1
 		tls    *tls.Config
 		before string
-		want   string // of the error; "" is none
+		want   string // substring of the error; empty for success
 	}{
 		{"by CA, for the address", "", &tls.Config{}, "", ""},
 		{"by CA, for the name in the address", "origin.test", &tls.Config{}, "", ""},
@@ -305,7 +306,7 @@ func TestPoolTLSChanges(t *testing.T) {
 		l.opens(1)
 		p := l.set(Options{TLS: &tls.Config{}})
 		if p.TakeIdle(time.Now(), "") != nil {
-			t.Error("a connection was given that was made by another configuration")
+			t.Error("got a connection made with the old configuration")
 		}
 		held.Release(time.Now())
 		l.wantStats(0, 0, 0)

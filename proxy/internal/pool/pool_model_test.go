@@ -16,24 +16,24 @@ import (
 	"time"
 )
 
-// poolWalk lets many requests use one pool at random, and notes what became of each. Times are whole milliseconds, so
-// that much happens in the same instant.
+// poolWalk runs many random requests against one pool and records their results. Times are whole
+// milliseconds, so that many events coincide.
 type poolWalk struct {
 	t     *testing.T
 	seed  uint64
 	ps    *Set
 	dest  Destination
-	reach [2]*Options // of before and after a reload
+	reach [2]*Options // options before and after a reload
 	open  atomic.Int64
 
 	mu   sync.Mutex
 	all  []*walked
-	over string // what was wrong first
+	over string // the first violation
 }
 
 // walked is one request for a connection.
 type walked struct {
-	start, granted, end time.Time // granted: a connection, or the right to make one; zero: never
+	start, granted, end time.Time // granted is when it got a connection or a slot; zero if never
 	cancelled           bool
 	err                 error
 }
@@ -106,7 +106,7 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 		return
 	}
 	if hdr != nil && c.uses > 0 {
-		w.wrong("a connection that was used before was given to who has a PROXY header")
+		w.wrong("a request with a PROXY header got a reused connection")
 	}
 	if r.granted.IsZero() {
 		r.granted = r.end
@@ -123,7 +123,7 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 	w.look(p)
 }
 
-// dial connects, at once or later, or does not. It is where the right to make a connection is used.
+// dial uses a slot. It connects at once, connects after a delay, or fails.
 func (w *poolWalk) dial(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
 	ctx.Value(walkedKey{}).(*walked).granted = time.Now()
 	if n := w.open.Add(1); n > int64(w.reach[0].Conns) {
@@ -166,11 +166,11 @@ func (w *poolWalk) wrong(format string, args ...any) {
 	}
 }
 
-// look checks what holds at any time.
+// look checks the pool's invariants.
 func (w *poolWalk) look(p *Pool) {
 	s, most := p.stats(), w.reach[0].Conns
 	if s.Open > most || s.Idle > s.Open || s.Waiting > 0 && (s.Idle > 0 || s.Open < most) {
-		w.wrong("while %d connections may be open: %+v", most, s)
+		w.wrong("with a limit of %d connections: %+v", most, s)
 	}
 }
 
@@ -201,7 +201,7 @@ func (w *poolWalk) check() {
 	}
 }
 
-// checkTurn checks that nobody who came later was served while r waited.
+// checkTurn checks that no later request was served while r waited.
 func (w *poolWalk) checkTurn(r *walked) {
 	until := r.granted
 	if until.IsZero() {
@@ -209,7 +209,7 @@ func (w *poolWalk) checkTurn(r *walked) {
 	}
 	for _, o := range w.all {
 		if !o.granted.IsZero() && o.start.After(r.start) && o.granted.Before(until) {
-			w.t.Errorf("who came after %v was served after %v, and who came before waited until %v",
+			w.t.Errorf("a request from %v was served at %v, while an earlier one waited until %v",
 				o.start.Sub(r.start), o.granted.Sub(r.start), until.Sub(r.start))
 		}
 	}

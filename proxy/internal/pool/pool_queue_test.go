@@ -31,11 +31,11 @@ func TestPoolQueue(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if o := third.now(); !errors.Is(o.err, ErrQueueFull) || o.took != 2*time.Second {
-			t.Fatalf("want the third to have waited in vain for 2 s, got %+v", o)
+			t.Fatalf("third request: want ErrQueueFull after 2 s, got %+v", o)
 		}
 		l.wantStats(1, 0, 0)
 		if d := cmp.Diff([]string{"<nil>", "<nil>"}, texts(l.told)); d != "" {
-			t.Errorf("told of dials (-want +got):\n%s", d)
+			t.Errorf("reported dial results (-want +got):\n%s", d)
 		}
 	})
 }
@@ -81,7 +81,7 @@ func TestFailedDialPassesSlotToWaiter(t *testing.T) {
 			}
 		}
 		if len(l.told) != 2 || l.told[0] == nil {
-			t.Errorf("told: %v, want the second and the third error: the first may have been one lost SYN", l.told)
+			t.Errorf("reported %v, want only the second and third errors: the first may be a lost SYN", l.told)
 		}
 		if s := p.stats(); s.Open != 0 || s.Waiting != 0 {
 			t.Errorf("got %+v, want nothing open", s)
@@ -126,7 +126,7 @@ func TestPoolWaitCanceled(t *testing.T) {
 				o := l.start(ctx, nil)
 				time.Sleep(time.Second / 2)
 				if got := o.now(); got.err != row.want || len(l.told) != 0 {
-					t.Errorf("got %+v, told %v, want %v, told nothing", got, l.told, row.want)
+					t.Errorf("got %+v, reported %v; want %v and no report", got, l.told, row.want)
 				}
 				l.wantStats(0, 0, 0)
 			})
@@ -134,7 +134,7 @@ func TestPoolWaitCanceled(t *testing.T) {
 	}
 }
 
-// What is handed over in the instant in which ctx ends goes back, or to the next.
+// A connection handed over just as ctx ends goes to the pool or to the next waiter.
 func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Options{Conns: 1, Queue: time.Hour}
@@ -164,7 +164,7 @@ func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	})
 }
 
-// What came just as ctx ended goes back.
+// A connection that arrives just as ctx ends returns to the pool.
 func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Options{Conns: 1}
@@ -203,7 +203,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 		if late[0] == 0 || late[1] == 0 {
 			t.Errorf("in time, too late: %v, want both", late)
 		}
-		for range 100 { // as the time in the queue is over, it is taken
+		for range 100 { // a connection that arrives with the queue timeout is accepted
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
 			place := p.waiters.PushBack(w)

@@ -15,7 +15,7 @@ func TestPoolFollowsLocalAddr(t *testing.T) {
 		want bool // the connection is used again
 		from string
 	}{
-		{"agents believe us by it", ToAgent, false, "10.0.0.1"},
+		{"agents check the source address", ToAgent, false, "10.0.0.1"},
 		{"servers do not care", ToOrigin, true, "127.0.0.1"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 		if n := len(l.ps.Stats()); n != 2 {
 			t.Fatalf("%d pools, want 2", n)
 		}
-		for range 5 { // what is in use is kept
+		for range 5 { // a pool in use is kept
 			time.Sleep(time.Minute)
 			l.wantStats(1, 0, 0)
 		}
@@ -73,7 +73,7 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 		for range 30 {
 			time.Sleep(10 * time.Second)
 			if l.pool() != kept {
-				t.Fatal("a pool was forgotten that is asked for all the time")
+				t.Fatal("a pool in constant use was removed")
 			}
 		}
 		time.Sleep(2*UnusedPoolTTL + time.Second)
@@ -111,18 +111,17 @@ func TestPoolsOfOneAddress(t *testing.T) {
 	}
 }
 
-// A client's request that reuses a connection pays for none of this.
 func TestPoolDoesNotAllocate(t *testing.T) {
 	ps, d, r := benchPool(t)
 	if n := testing.AllocsPerRun(100, func() {
 		p := ps.PoolFor(d, r, time.Second)
 		c := p.TakeIdle(time.Now(), "")
 		if c.ClosedByPeer() {
-			t.Fatal("it is closed")
+			t.Fatal("an open connection is reported as closed")
 		}
 		c.Release(time.Now())
 	}); n != 0 {
-		t.Errorf("%v allocations, want none", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// poolLab is a member at memberAddr, behind pipes inside a bubble, and pools.
+// poolLab has a pool set and a member at memberAddr, connected by pipes in a synctest bubble.
 type poolLab struct {
 	t     *testing.T
-	dark  bool // the member does not answer
+	dark  bool // dials time out
 	ps    *Set
 	reach *Options
 	dest  Destination
@@ -71,10 +71,10 @@ func (l *poolLab) move(addr string) {
 	l.from.Store(&a)
 }
 
-// pool is what a request asks for.
+// pool looks up the pool as a request does.
 func (l *poolLab) pool() *Pool { return l.ps.PoolFor(l.dest, l.reach, time.Second) }
 
-// set is a reload.
+// set applies new options, as a reload does.
 func (l *poolLab) set(r Options) *Pool {
 	l.reach = &r
 	return l.pool()
@@ -108,7 +108,7 @@ func (l *poolLab) opens(n int) []*Conn {
 	return list
 }
 
-// opening is an open under way.
+// opening is a call of Open in progress.
 type opening struct{ end atomic.Pointer[opened] }
 
 type opened struct {
@@ -128,7 +128,7 @@ func (l *poolLab) start(ctx context.Context, hdr []byte) *opening {
 	return o
 }
 
-// now returns how it stands, once all is quiet.
+// now waits until all goroutines block and returns the result so far.
 func (o *opening) now() opened {
 	synctest.Wait()
 	if e := o.end.Load(); e != nil {
@@ -137,12 +137,12 @@ func (o *opening) now() opened {
 	return opened{}
 }
 
-// wantStats compares open, idle and waiting, once all is quiet.
+// wantStats waits until all goroutines block and checks the pool's counters.
 func (l *poolLab) wantStats(open, idle, waiting int) {
 	l.t.Helper()
 	synctest.Wait()
 	want := Stats{Destination: l.dest, Open: open, Idle: idle, Waiting: waiting}
-	got := Stats{Destination: l.dest} // it may have been forgotten
+	got := Stats{Destination: l.dest} // the pool may have been removed
 	if s := l.ps.Stats(); len(s) > 0 {
 		got = s[0]
 	}
@@ -192,7 +192,7 @@ func TestPoolReturnsNewestIdleConn(t *testing.T) {
 		}
 		for _, c := range list {
 			c.Drop()
-			c.Drop() // the second does not count
+			c.Drop() // the second Drop has no effect
 		}
 		l.wantStats(0, 0, 0)
 		l.wantClosed(true, true, true)
@@ -207,7 +207,7 @@ func TestPoolIdleLimit(t *testing.T) {
 		limit time.Duration
 	}{
 		{"of an origin: 4 s", ToOrigin, Options{}, 4 * time.Second},
-		{"of a physical: 4 s", ToPhysical, Options{}, 4 * time.Second},
+		{"of a static server: 4 s", ToPhysical, Options{}, 4 * time.Second},
 		{"of an agent: 30 s", ToAgent, Options{}, 30 * time.Second},
 		{"as set", ToAgent, Options{Idle: time.Minute}, time.Minute},
 	} {
@@ -217,7 +217,7 @@ func TestPoolIdleLimit(t *testing.T) {
 				list := l.opens(2)
 				time.Sleep(row.limit - time.Second)
 				if c := l.pool().TakeIdle(time.Now(), ""); c != list[1] {
-					t.Fatal("an idle connection was not given before its time was over")
+					t.Fatal("an idle connection expired too early")
 				}
 				list[1].Release(time.Now())
 				time.Sleep(time.Second + minSweepInterval)
@@ -245,7 +245,7 @@ func TestPoolSkipsExpiredConnBeforeSweep(t *testing.T) {
 }
 
 func TestPoolReloadsItsLimits(t *testing.T) {
-	t.Run("more connections let those in the queue make theirs", func(t *testing.T) {
+	t.Run("a higher limit lets queued requests dial", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			l.reach = &Options{Conns: 1}
 			l.open()
@@ -258,7 +258,7 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 			time.Sleep(time.Second)
 		})
 	})
-	t.Run("fewer connections are closed as they come back", func(t *testing.T) {
+	t.Run("a lower limit closes connections as they return", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
 			l.opens(2)
@@ -277,7 +277,7 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 			l.wantStats(1, 0, 0)
 		})
 	})
-	t.Run("the same in new memory changes nothing", func(t *testing.T) {
+	t.Run("equal options change nothing", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			list := l.opens(2)
 			if c := l.set(Options{}).TakeIdle(time.Now(), ""); c != list[1] {
@@ -298,7 +298,7 @@ func TestPoolReloadsItsLimits(t *testing.T) {
 }
 
 func TestPoolReloadsDialSettings(t *testing.T) {
-	t.Run("PROXY headers are wanted: what began without is not used", func(t *testing.T) {
+	t.Run("enabling PROXY headers retires existing connections", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			c := l.open()
 			l.opens(1)
@@ -309,7 +309,7 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 			l.wantClosed(true, true)
 		})
 	})
-	t.Run("PROXY headers are not wanted any more: what began with one is not used", func(t *testing.T) {
+	t.Run("disabling PROXY headers retires existing connections", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			l.set(Options{ProxyProtocol: 1})
 			o := l.start(t.Context(), []byte("x"))
@@ -320,7 +320,7 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 			l.wantClosed(true)
 		})
 	})
-	t.Run("another time to connect", func(t *testing.T) {
+	t.Run("a new connect timeout", func(t *testing.T) {
 		inPoolLab(t, func(t *testing.T, l *poolLab) {
 			l.opens(1)
 			l.dark = true
@@ -335,7 +335,8 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 	})
 }
 
-// Connections are counted over all names of a member. Where there may be no more, the one that has been idle for longest makes room.
+// The connection limit covers all server names of a member. At the limit, the longest-idle
+// connection is closed to make room.
 func TestPoolMatchesConnsByServerName(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Options{Conns: 2}
@@ -366,7 +367,7 @@ func TestPoolMatchesConnsByServerName(t *testing.T) {
 		l.wantStats(2, 0, 1)
 		c.Release(time.Now())
 		if d := <-waits; d == c || d.serverName != "d" {
-			t.Errorf("who waits for d got %q", d.serverName)
+			t.Errorf("the request waiting for name d got %q", d.serverName)
 		}
 		l.wantStats(2, 0, 0)
 	})

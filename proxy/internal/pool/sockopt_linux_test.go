@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sockets are set up to notice soon that the other host is gone, and not to take one that is busy for that. To agents they begin
-// at our own address.
+// Socket options detect a dead host quickly without mistaking a busy one for dead. Connections to
+// agents use the node's own address as their source.
 func TestSocketOptions(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -18,7 +18,7 @@ func TestDialUnixWaitsOnFullBacklog(t *testing.T) {
 	}
 	defer ln.Close()
 	raw, _ := ln.SyscallConn()
-	_ = raw.Control(func(fd uintptr) { _ = unix.Listen(int(fd), 0) }) // room for one
+	_ = raw.Control(func(fd uintptr) { _ = unix.Listen(int(fd), 0) }) // a backlog of one
 	first, err := dialUnix(t.Context(), file)
 	if err != nil {
 		t.Fatal(err)
@@ -27,6 +27,6 @@ func TestDialUnixWaitsOnFullBacklog(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := dialUnix(soon, file); !(&DialError{err}).Timeout() {
-		t.Errorf("got %v, want it to wait until its time is over", err)
+		t.Errorf("got %v, want a timeout", err)
 	}
 }

@@ -36,7 +36,7 @@ var proxyHeaderCases = []struct {
 	name, in string
 	client   string // "": the socket's own
 	local    string
-	bad      string // a part of the error; "" if there is none
+	bad      string // substring of the error; empty for success
 }{
 	{name: "version 1, IPv4", in: "PROXY TCP4 192.0.2.7 10.0.0.1 40000 80\r\n", client: "192.0.2.7:40000", local: "10.0.0.1:80"},
 	{name: "version 1, IPv6", in: "PROXY TCP6 2001:db8::7 2001:db8::1 40000 80\r\n", client: "[2001:db8::7]:40000", local: "[2001:db8::1]:80"},
@@ -166,7 +166,7 @@ func FuzzPROXYHeader(f *testing.F) {
 	})
 }
 
-// pieces is a reader that returns so many bytes at once.
+// pieces is a reader that returns a fixed number of bytes per call.
 type pieces struct {
 	b []byte
 	n int

@@ -20,7 +20,7 @@ type countedWrites struct {
 
 func (c *countedWrites) Write(p []byte) (int, error) { c.n++; return c.Conn.Write(p) }
 
-// wired returns both ends of TLS over loopback. The first byte was read early.
+// wired returns both ends of a TLS connection over loopback, with the first byte already read.
 func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*NonblockingWriter, *tls.Conn) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil) // for its certificate
@@ -69,17 +69,17 @@ func TestSendNeverBlocksOrLosesData(t *testing.T) {
 			}
 		}
 		if w.Delivered() {
-			t.Errorf("%s: all is said to have arrived", what)
+			t.Errorf("%s: Delivered is true before the peer has read", what)
 		}
 		if _, err := w.transport.Write(make([]byte, 2*maxTLSReplyBytes)); err != errTLSReplyOverflow {
-			t.Errorf("%s: what TLS says by itself meanwhile has no bound: %v", what, err)
+			t.Errorf("%s: TLS replies are buffered without limit: %v", what, err)
 		}
 		go func() {
 			_ = w.Drain(time.Minute)
 			w.CloseWrite()
 		}()
 		if got, err := io.ReadAll(theirs); err != nil || !bytes.Equal(got, sent) {
-			t.Errorf("%s: of %d bytes came %d, %v", what, len(sent), len(got), err)
+			t.Errorf("%s: sent %d bytes, received %d, %v", what, len(sent), len(got), err)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestTLSRecordsAreCoalesced(t *testing.T) {
 	}
 }
 
-// gated is a connection whose next write waits, if there is a gate: it passes that twice.
+// gated is a connection whose next write, if a gate is set, synchronizes on it twice.
 type gated struct {
 	net.Conn
 	gate chan struct{}
@@ -111,7 +111,8 @@ func (g *gated) Write(p []byte) (int, error) {
 	return g.Conn.Write(p)
 }
 
-// A client can make TLS write by itself, and not read that. Who calls Send may have the responses of other clients to send next.
+// A client can trigger TLS replies and not read them. Send must not block then, because its caller
+// may have other clients to serve.
 func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
 	var g gated
 	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { g.Conn = nc; return &g })
@@ -121,7 +122,7 @@ func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
 	gate <- struct{}{}
 	late := time.AfterFunc(20*time.Second, func() { close(gate) })
 	if all, err := w.Send([]byte("sent")); !late.Stop() || all || err != nil {
-		t.Fatalf("Send has waited, or says %v, %v", all, err)
+		t.Fatalf("Send blocked, or returned %v, %v", all, err)
 	}
 	close(gate)
 	if err := w.Drain(time.Minute); err != nil {
@@ -129,6 +130,6 @@ func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
 	}
 	w.CloseWrite()
 	if got, err := io.ReadAll(theirs); string(got) != "stuck, sent" {
-		t.Errorf("there came %q, %v", got, err)
+		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -30,7 +30,7 @@ func pair(t *testing.T) (*Stream, net.Conn) {
 	return s, far
 }
 
-// arrives waits until something has arrived.
+// arrives waits until data is readable.
 func arrives(t *testing.T, s *Stream) {
 	t.Helper()
 	_ = s.nc.SetReadDeadline(time.Now().Add(10 * time.Second))
@@ -40,8 +40,8 @@ func arrives(t *testing.T, s *Stream) {
 	_ = s.nc.SetReadDeadline(time.Time{})
 }
 
-// On a connection that was used before nothing is sent if the other end has closed it, or has sent what nobody asked for: that
-// would be taken for the answer.
+// Nothing is sent on a reused connection that the peer has closed or has sent unsolicited data on,
+// which would be mistaken for the response.
 func TestRoundTripOnReusedConn(t *testing.T) {
 	const request = "request"
 	silent := func(net.Conn) {}
@@ -50,15 +50,15 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		does func(net.Conn)
-		late bool // the time for reading is over before anything is tried
+		late bool // the read deadline has already passed
 		want error
 	}{
-		{"where there is silence", silent, false, nil},
-		{"where there is silence, and the time is over", silent, true, nil},
-		{"that says something", says, false, ErrStaleConn},
-		{"that says something, and the time is over", says, true, ErrStaleConn},
-		{"that is closed", closes, false, ErrStaleConn},
-		{"that is closed, and the time is over", closes, true, ErrStaleConn},
+		{"idle", silent, false, nil},
+		{"idle, deadline passed", silent, true, nil},
+		{"unsolicited data", says, false, ErrStaleConn},
+		{"unsolicited data, deadline passed", says, true, ErrStaleConn},
+		{"closed", closes, false, ErrStaleConn},
+		{"closed, deadline passed", closes, true, ErrStaleConn},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c, m := pair(t)
@@ -84,7 +84,7 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 			out.w = copy(out.b, request)
 			err := c.RoundTrip(out, true, time.Second)
 			if row.late && err != nil && TimedOut(err) {
-				err = nil // it was sent, and there was no time left for the answer
+				err = nil // the request was sent, but the response timed out
 			}
 			_ = c.nc.(*net.TCPConn).CloseWrite()
 			want := request
@@ -95,7 +95,7 @@ func TestRoundTripOnReusedConn(t *testing.T) {
 				t.Errorf("the error is %v, want %v; %q was sent, want %q", err, row.want, sent, want)
 			}
 			if c.request.unsent != nil {
-				t.Error("it still holds what was to be sent")
+				t.Error("the stream still references the request")
 			}
 		})
 	}

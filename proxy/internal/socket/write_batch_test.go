@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// heldBatch begins a batch that nobody sends. take waits until n have joined it.
+// heldBatch starts a batch that is not sent automatically. take waits until n requests have joined
+// it.
 func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	b := &writeBatch{n: 1}
 	b.entries[0], b.pollFDs[0].Fd = batchEntry{new(Stream), 1}, -1
@@ -36,7 +37,7 @@ func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	}
 }
 
-// ask asks as an exchange does, which reads on after a deadline that came too early.
+// ask does a round trip like an exchange, which keeps reading after an early deadline.
 func ask(s *Stream, request string) (string, error) {
 	_ = s.nc.SetReadDeadline(time.Now().Add(time.Minute))
 	err := s.RoundTrip(BufferOf([]byte(request)), true, time.Minute)
@@ -56,17 +57,17 @@ func TestBatchEntriesFailIndependently(t *testing.T) {
 	hasClosed := func(near *Stream, far net.Conn) { _ = HalfClose(far); arrives(t, near) }
 	rows := []struct {
 		name              string
-		before, meanwhile step // if meanwhile is not nil, the asker is through before the batch leaves
+		before, meanwhile step // if meanwhile is set, the caller finishes before the batch is sent
 		size              int
 		want              error
 	}{
 		{"the first is sent", nothing, nil, 100, nil},
-		{"one whose member has said something is not", hasSaid, nil, 100, ErrStaleConn},
-		{"one whose member has closed is not", hasClosed, nil, 100, ErrStaleConn},
-		{"one whose member speaks while it waits is not", nothing, says, 100, ErrStaleConn},
-		{"one that is closed while it waits is not", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.Close() }, 100, ErrStaleConn},
-		{"one that is woken is sent once", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.SetReadDeadline(LongAgo) }, 100, nil},
-		{"one that does not fit is sent whole, though the answer is early", nothing, nil, 16 << 20, nil},
+		{"not sent after unsolicited data", hasSaid, nil, 100, ErrStaleConn},
+		{"not sent after the member closed", hasClosed, nil, 100, ErrStaleConn},
+		{"not sent if data arrives while it waits", nothing, says, 100, ErrStaleConn},
+		{"not sent if closed while it waits", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.Close() }, 100, ErrStaleConn},
+		{"sent once if woken early", nothing, func(s *Stream, _ net.Conn) { _ = s.nc.SetReadDeadline(LongAgo) }, 100, nil},
+		{"a large request is sent whole despite an early response", nothing, nil, 16 << 20, nil},
 		{"the last is sent", nothing, nil, 100, nil},
 	}
 	take := heldBatch(t)
@@ -124,9 +125,9 @@ func TestStaleBatchDoesNotSendNextRequest(t *testing.T) {
 	_ = near.nc.SetReadDeadline(LongAgo)
 	asker.Wait()
 	q := &near.request
-	q.unsent = BufferOf([]byte("2")) // as it is between the beginning of Ask and the next batch
+	q.unsent = BufferOf([]byte("2")) // the state between the start of a request and the next batch
 	if late.send(); q.unsent == nil {
-		t.Error("it was sent, by what was seen of the socket before")
+		t.Error("a stale batch sent the next request")
 	}
 	asks("3").send()
 	asker.Wait()
@@ -136,7 +137,7 @@ func TestMoreRequestsThanBatchSize(t *testing.T) {
 	var askers sync.WaitGroup
 	for i := range 3 * maxBatchSize {
 		near, far := pair(t)
-		go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }() // without pipes, which are files
+		go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }() // avoids splice, whose pipes use file descriptors
 		askers.Go(func() {
 			for k := range 30 {
 				want := fmt.Sprint(i, " ", k)

@@ -9,7 +9,8 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// A redirect is changed only if it leads where the member itself was asked, and then to where the client has come from.
+// A redirect is rewritten only if it points to the member's own address, and then to the origin
+// that the client used.
 func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 	const loopback = "http://127.0.0.1:8080"
 	for _, tc := range []struct {
@@ -31,16 +32,16 @@ func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 		{"and the port of the server", "https://shop.example", loopback, "inner:81", "http://inner:8080/x", "https://shop.example/x"},
 		{"a server with TLS", "https://shop.example", "https://10.0.0.9:8443", "", "https://shop.example:8443/x", "https://shop.example/x"},
 
-		{"a move to https", "http://shop.example", loopback, "", "https://shop.example/asked", ""},
+		{"a redirect to https", "http://shop.example", loopback, "", "https://shop.example/asked", ""},
 		{"to the same port", "http://shop.example:8080", loopback, "", "https://shop.example:8080/asked", ""},
 		{"of a server with TLS", "http://shop.example", "https://10.0.0.9", "", "https://shop.example/x", ""},
 		{"which names its port", "http://shop.example", "https://10.0.0.9:8443", "", "https://shop.example:8443/x", "https://shop.example/x"},
-		{"and nobody knows that of the client", "http://shop.example:7200", "https://10.0.0.9:8443", "", "https://shop.example:8443/x", ""},
+		{"the public TLS port is unknown", "http://shop.example:7200", "https://10.0.0.9:8443", "", "https://shop.example:8443/x", ""},
 		{"its own address, which no client can mean", "http://shop.example", "https://10.0.0.9:8443", "", "https://10.0.0.9:8443/x", "http://shop.example/x"},
-		{"a move to http", "https://shop.example", loopback, "", "http://shop.example/asked?q", ""},
-		{"a page that sends to itself", "https://shop.example", loopback, "", "http://shop.example:8080/asked?q", "https://shop.example/asked?q"},
+		{"a redirect to http", "https://shop.example", loopback, "", "http://shop.example/asked?q", ""},
+		{"a page that redirects to itself", "https://shop.example", loopback, "", "http://shop.example:8080/asked?q", "https://shop.example/asked?q"},
 
-		{"what the client knows already", "http://shop.example:81", loopback, "", "http://shop.example:81/x", ""},
+		{"already the public origin", "http://shop.example:81", loopback, "", "http://shop.example:81/x", ""},
 		{"without scheme", "https://shop.example", loopback, "", "//shop.example/x", ""},
 		{"a path", "https://shop.example", loopback, "", "/x", ""},
 		{"another port of the host", "http://shop.example", loopback, "", "http://shop.example:9000/x", ""},
@@ -76,7 +77,7 @@ func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 	}
 }
 
-// Whatever a server says, what it is changed to is at the client's host, with the same path.
+// A rewritten URL always has the client's host and the original path.
 func FuzzPublicOrigin(f *testing.F) {
 	f.Add("http://shop.example:8080/docs/", "https", "http")
 	f.Fuzz(func(t *testing.T, s, client, member string) {
@@ -93,7 +94,7 @@ func FuzzPublicOrigin(f *testing.F) {
 			t.Errorf("%q leads to %q, %v", s, got, err)
 		}
 		if _, path, _ := strings.Cut(s, "//"); !strings.HasSuffix(path, strings.TrimPrefix(got, u.Scheme+"://shop.example/")) {
-			t.Errorf("%q leads to %q: the path is another", s, got)
+			t.Errorf("%q maps to %q: the path changed", s, got)
 		}
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// testMapping is of a route from /public to /app, that a client has asked for by https at www.example.com. The farm is reports,
-// of a physical, a second one with TLS, and a node.
+// testMapping returns a Mapper for a route from /public to /app, requested at
+// https://www.example.com. The farm reports has two static servers, one with TLS, and a node.
 func testMapping(change func(*Mapper)) *Mapper {
 	snap := node.NewSnapshot(node.Parts{
 		Live: node.NewLiveSet(),
@@ -38,7 +38,7 @@ func testMapping(change func(*Mapper)) *Mapper {
 	return m
 }
 
-// mapCase is a row of a table: "" in want says that what came stays.
+// mapCase is a mapping test case. An empty want means unchanged.
 type mapCase struct {
 	what, in, want string
 	change         func(*Mapper)
@@ -56,15 +56,15 @@ func TestMappingURLs(t *testing.T) {
 	for _, tc := range []mapCase{
 		{"a path", "/app/x?y#z", "/public/x?y#z", nil},
 		{"the path itself", "/app", "/public", nil},
-		{"with a slash behind it", "/app/", "/public/", nil},
+		{"with a trailing slash", "/app/", "/public/", nil},
 		{"with a query behind it", "/app?x", "/public?x", nil},
-		{"a path beside it", "/apple", "", nil},
-		{"one above it", "/", "", nil},
+		{"a sibling path", "/apple", "", nil},
+		{"a parent path", "/", "", nil},
 		{"one that is public already", "/public/x", "", nil},
 		{"a path in the query", "/x?/app/y", "", nil},
-		{"of members' root", "/x", "/public/x", toRoot},
+		{"a route to the member's root", "/x", "/public/x", toRoot},
 		{"the root itself", "/", "/public/", toRoot},
-		{"at the clients' root", "/app/x", "/x", fromRoot},
+		{"a route at the public root", "/app/x", "/x", fromRoot},
 		{"the root for the path itself", "/app", "/", fromRoot},
 		{"a relative one", "x/y", "", nil},
 		{"a query alone", "?x", "", nil},
@@ -83,24 +83,24 @@ func TestMappingURLs(t *testing.T) {
 		{"our own origin", "http://127.0.0.1:8080/app/", "https://www.example.com/public/", nil},
 		{"the farm", "http://reports/app/x", "https://www.example.com/public/x", nil},
 		{"the farm, at the port of the scheme", "http://reports:80/app/x", "https://www.example.com/public/x", nil},
-		{"the farm that a forward led to", "http://spare/app/x", "https://www.example.com/public/x", nil},
+		{"the fallback farm", "http://spare/app/x", "https://www.example.com/public/x", nil},
 		{"another farm", "http://other/app/x", "", nil},
 		{"a member, and a path beside", "http://app01.intern:8080/apple", "", nil},
 		{"a member alone", "http://app01.intern:8080", "", nil},
 		{"a member alone, of its root", "http://app01.intern:8080", "https://www.example.com/public/", toRoot},
 		{"with a query", "http://app01.intern:8080?x", "https://www.example.com/public/?x", toRoot},
 		{"without scheme", "//app01.intern:8080/app/x", "https://www.example.com/public/x", nil},
-		{"a member, of a client who named no host", "http://app01.intern:8080/app/x", "", nobody},
-		{"a path, of such a client", "/app/x", "/public/x", nobody},
+		{"a member, request without a host", "http://app01.intern:8080/app/x", "", nobody},
+		{"a path, request without a host", "/app/x", "/public/x", nobody},
 
 		{"the client's host", "https://www.example.com/app/x", "https://www.example.com/public/x", nil},
-		{"as the member was asked", "http://www.example.com/app/x", "https://www.example.com/public/x", nil},
+		{"the scheme used with the member", "http://www.example.com/app/x", "https://www.example.com/public/x", nil},
 		{"without scheme", "//WWW.example.com/app/x", "//WWW.example.com/public/x", nil},
 		{"with the port of the scheme", "https://www.example.com:443/app/x", "https://www.example.com:443/public/x", nil},
 		{"with another port", "https://www.example.com:444/app/x", "", nil},
 		{"with the port that it asked for", "http://www.example.com:8000/app/x", "http://www.example.com:8000/public/x", port},
 		{"a member, for that port", "http://reports/app/x", "http://www.example.com:8000/public/x", port},
-		{"the host that the member was told", "http://inner.example/app/x", "https://www.example.com/public/x", behindProxy},
+		{"the Host sent to the member", "http://inner.example/app/x", "https://www.example.com/public/x", behindProxy},
 		{"a member, behind a proxy", "http://reports/app/x", "https://www.example.com/public/x", behindProxy},
 
 		{"a foreign host", "http://evil.example/app/x", "", nil},
@@ -117,9 +117,9 @@ func TestMappingURLs(t *testing.T) {
 		{"a backslash behind a member", `http://app01.intern:8080\@evil.example/app/x`, "", nil},
 		{"white space", "/app/ x", "", nil},
 		{"a tab", "/app/\t/evil.example", "", nil},
-		{"what would read as a host", "/app//evil.example/x", "https://www.example.com//evil.example/x", fromRoot},
-		{"and to browsers, to which a backslash is a slash", `/app/\evil.example/x`, "", fromRoot},
-		{"and where none is known", "/app//evil.example/x", "", rootOfNobody},
+		{"a result that would parse as a host", "/app//evil.example/x", "https://www.example.com//evil.example/x", fromRoot},
+		{"a backslash, which browsers treat as a slash", `/app/\evil.example/x`, "", fromRoot},
+		{"a result that would parse as a host, request without a host", "/app//evil.example/x", "", rootOfNobody},
 		{"letters that are no ASCII", "/app/caf\u00e9", "/public/caf\u00e9", nil},
 	} {
 		tc.check(t, (*Mapper).mapURL)
@@ -177,7 +177,7 @@ func TestPublicPathsAreNotMappedAgain(t *testing.T) {
 
 func TestMappingRefresh(t *testing.T) {
 	for _, tc := range []mapCase{
-		{"as most write it", "5; url=/app/x", "5; url=/public/x", nil},
+		{"the usual form", "5; url=/app/x", "5; url=/public/x", nil},
 		{"in upper case, without a space", "0;URL=http://reports/app/x", "0;URL=https://www.example.com/public/x", nil},
 		{"in quotes", `5; url="/app/x"`, `5; url="/public/x"`, nil},
 		{"in single ones", `5 ; url = '/app/x' `, `5 ; url = '/public/x' `, nil},
@@ -218,16 +218,17 @@ func TestMappingCookies(t *testing.T) {
 		{"one above it", "a=b; Domain=example.com", "", nil},
 		{"the client's own, which is a member's, too", "a=b; Domain=app01.intern", "", func(m *Mapper) { m.ClientHost = "App01.intern:81" }},
 		{"a foreign one", "a=b; Domain=evil.example", "", nil},
-		{"what the value holds", "a=/app/x Domain=reports", "", nil},
-		{"a name that must have no path", "__Host-a=b; Path=/; Secure", "", toRoot},
-		{"nor a domain", "__Host-a=b; Domain=reports; Path=/", "__Host-a=b; Path=/", toRoot},
+		{"attribute-like text in the value", "a=/app/x Domain=reports", "", nil},
+		{"a __Host- cookie keeps its path", "__Host-a=b; Path=/; Secure", "", toRoot},
+		{"a __Host- cookie loses its domain", "__Host-a=b; Domain=reports; Path=/", "__Host-a=b; Path=/", toRoot},
 		{"a public path that no cookie can have", "a=b; Path=/app", "", func(m *Mapper) { m.PublicPrefix = "/a;b" }},
 	} {
 		tc.check(t, (*Mapper).mapCookie)
 	}
 }
 
-// What a member with a path says is mapped as far as it is below that path, or below that of the member it speaks of.
+// For a member with a base path, a URL is mapped only if it is below that path or below the path of
+// the member that it names.
 func TestMappingOfAMembersPath(t *testing.T) {
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "reports", Name: "app01", URL: mustURL("http://app01.intern:8080/v1")},
@@ -257,14 +258,14 @@ func TestMappingOfAMembersPath(t *testing.T) {
 		{"the member's path itself", "/v1", "/", plain},
 		{"with a query", "/v1?y", "/?y", plain},
 		{"one beside it", "/v10", "", plain},
-		{"what would read as a host", "/v1//evil.example/x", "https://www.example.com//evil.example/x", plain},
+		{"a result that would parse as a host", "/v1//evil.example/x", "https://www.example.com//evil.example/x", plain},
 		{"the member itself", "http://app01.intern:8080/v1/", "https://www.example.com/", plain},
 	} {
 		tc.check(t, (*Mapper).mapURL)
 	}
 }
 
-// mappings are some that are unlike one another.
+// mappings returns a variety of Mappers.
 func mappings() []*Mapper {
 	return []*Mapper{
 		testMapping(nil),
@@ -275,7 +276,7 @@ func mappings() []*Mapper {
 	}
 }
 
-// encodePercents encodes those that encode nothing.
+// encodePercents encodes percent signs that do not start an escape.
 func encodePercents(s string) string {
 	var b strings.Builder
 	for i := range len(s) {
@@ -287,7 +288,8 @@ func encodePercents(s string) string {
 	return b.String()
 }
 
-// Whatever a member sends, what is made of it is a valid value that leads to the client's own host, below the public path.
+// A mapped URL is always a valid header value that points to the client's host, below the public
+// path.
 func FuzzMapURL(f *testing.F) {
 	f.Add("http://reports/app/x")
 	f.Add("http://reports/%70ublic;a/x")
@@ -303,7 +305,7 @@ func FuzzMapURL(f *testing.F) {
 			}
 			u, err := url.Parse(got)
 			if err != nil {
-				u, err = url.Parse(encodePercents(got)) // RFC 3986 lets nobody write so, but browsers do
+				u, err = url.Parse(encodePercents(got)) // invalid under RFC 3986, but browsers accept it
 			}
 			if err != nil || !headers.IsVisible(got) {
 				t.Fatalf("%q is mapped to %q: %v", s, got, err)
@@ -322,7 +324,7 @@ func FuzzMapURL(f *testing.F) {
 	})
 }
 
-// Of a Refresh nothing changes but its URL, and of that what FuzzMapURL lets pass.
+// Only the URL of a Refresh header changes, within the rules of FuzzMapURL.
 func FuzzMapRefresh(f *testing.F) {
 	f.Add("5; url=/app/x")
 	all := mappings()
@@ -343,13 +345,13 @@ func FuzzMapRefresh(f *testing.F) {
 				same++
 			}
 			if !strings.ContainsAny(s[:same], ";, \t") {
-				t.Errorf("%q is mapped to %q: the time is another", s, got)
+				t.Errorf("%q is mapped to %q: the delay changed", s, got)
 			}
 		}
 	})
 }
 
-// Of a Set-Cookie name and value stay, and attributes but for Path and Domain; none is added, and no domain made.
+// Only Path and Domain of a Set-Cookie may change. No attribute is added, and no new domain is set.
 func FuzzMapCookie(f *testing.F) {
 	f.Add("a=b; Path=/app; Domain=reports")
 	all := mappings()

@@ -43,7 +43,7 @@ func TestNormalization(t *testing.T) {
 		{"/a%2F..", "/a%2F..", decodeSlashes | decodeAfterDots | keepDotSegments},
 	} {
 		if got := Parse(tc.in); got.Raw != tc.in || got.Normalized != tc.normal || got.quirks != tc.besides {
-			t.Errorf("%q reads %q, and besides in the ways %05b; want %q, %05b", tc.in, got.Normalized, got.quirks, tc.normal, tc.besides)
+			t.Errorf("%q: got %q with quirks %05b; want %q, %05b", tc.in, got.Normalized, got.quirks, tc.normal, tc.besides)
 		}
 	}
 }
@@ -68,12 +68,12 @@ func TestAlternativeInterpretations(t *testing.T) {
 		{"/a%2F%2F../b", decodeSlashes | keepEmptySegments, "/a/b"},
 	} {
 		if got := NormalizeWith(tc.in, tc.w); got != tc.want {
-			t.Errorf("%q reads %q in the ways %05b, want %q", tc.in, got, tc.w, tc.want)
+			t.Errorf("%q: got %q with quirks %05b, want %q", tc.in, got, tc.w, tc.want)
 		}
 	}
 }
 
-// What a client is told is the part of the path that did it, in ASCII, and not too long.
+// The error shows the client a short ASCII excerpt of the ambiguous part of the path.
 func TestAmbiguousPart(t *testing.T) {
 	for _, tc := range []struct {
 		in   string
@@ -90,7 +90,7 @@ func TestAmbiguousPart(t *testing.T) {
 		{"/a", keepDotSegments, ""},
 	} {
 		if got := tc.w.AmbiguousPart(tc.in); got != tc.want {
-			t.Errorf("of %q the part is %q, want %q", tc.in, got, tc.want)
+			t.Errorf("AmbiguousPart(%q) = %q, want %q", tc.in, got, tc.want)
 		}
 	}
 }
@@ -107,23 +107,23 @@ func FuzzInterpretations(f *testing.F) {
 		}
 		p := Parse(path)
 		if again := Normalize(p.Normalized); again != p.Normalized {
-			t.Errorf("%q reads %q, and that %q", path, p.Normalized, again)
+			t.Errorf("%q normalizes to %q, and that to %q", path, p.Normalized, again)
 		}
 		for i, seg := range strings.Split(p.Normalized, "/") {
 			if seg == "." || seg == ".." || seg == "" && i > 0 && i < strings.Count(p.Normalized, "/") {
-				t.Errorf("%q reads %q, which has a dot segment, or an empty one", path, p.Normalized)
+				t.Errorf("%q normalizes to %q, which has a dot segment or an empty segment", path, p.Normalized)
 			}
 		}
 		if _, err := url.PathUnescape(p.Normalized); err != nil || p.Normalized[0] != '/' {
-			t.Errorf("%q reads %q: %v", path, p.Normalized, err)
+			t.Errorf("%q normalizes to %q: %v", path, p.Normalized, err)
 		}
 		for w := Quirks(1); w < 2*keepEmptySegments; w++ {
 			other := NormalizeWith(path, w)
 			if w&p.quirks == 0 && other != p.Normalized {
-				t.Errorf("%q reads %q, and %q in the ways %05b, which it has not", path, p.Normalized, other, w)
+				t.Errorf("%q normalizes to %q, but to %q with the undetected quirks %05b", path, p.Normalized, other, w)
 			}
 			if part := w.AmbiguousPart(path); len(part) > maxExcerptLen+len("...") || strings.Trim(part, upperHex+"%") != "" && strings.ContainsFunc(part, func(c rune) bool { return c <= ' ' || c >= 0x7f }) {
-				t.Errorf("of %q the part is %q", path, part)
+				t.Errorf("AmbiguousPart(%q) = %q, want short visible ASCII", path, part)
 			}
 		}
 	})

@@ -89,7 +89,7 @@ func TestEvaluationDoesNotAllocate(t *testing.T) {
 	holds, _ := Compile(`method in ["POST"] && query("do") == "delete" && client in ["10.0.0.0/8"] && header("Origin") endsWith host`)
 	r := request()
 	if n := testing.AllocsPerRun(100, func() { holds.Holds(r) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations", n)
 	}
 }
 
