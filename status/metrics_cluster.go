@@ -88,7 +88,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 			"Nodes and members that have no series of their own because there are too many."),
 		loadHighWater: d("backhand_load_high_water",
 			"Load average that counts as full load in the cluster. Always a power of two."),
-		beatsSent: d("backhand_beats_sent_total", "Beats that this agent sent."),
+		beatsSent: d("backhand_beats_sent_total", "Beats and notes that this agent sent."),
 		beatsReceived: d("backhand_beats_received_total",
 			"Beat datagrams received, including this agent's own and rejected ones."),
 		beatsRejected: d("backhand_beats_rejected_total",
