@@ -26,6 +26,8 @@ require (
 	github.com/prometheus/client_golang v1.25.0 // metrics; only package status imports it
 	github.com/prometheus/client_model v0.6.3 // status: metrics without those of each member
 	github.com/prometheus/procfs v0.23.0 // load, CPU, memory and pressure of the host
+	github.com/quic-go/qpack v0.6.0 // HTTP/3: header compression
+	github.com/quic-go/quic-go v0.66.0 // HTTP/3: the QUIC transport; tests: its HTTP/3 client
 	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup shows; tests: the commands, as scripts (testscript)
 	github.com/tg123/go-htpasswd v1.2.5 // the hashes that htpasswd writes, for users
 	github.com/urfave/cli/v2 v2.27.7 // the command line

@@ -97,7 +97,7 @@ func (r *connLimiter) reportDelayedStreams(now time.Time) {
 	}
 	r.delayedStreams = delayed
 	r.agent.problems.ReportUntil(now.Add(connLimitFindingTTL), findingConnLimit,
-		fmt.Sprintf("HTTP/2 requests were delayed or refused because the agent is limited to %d MiB of memory", r.memoryLimit>>20),
+		fmt.Sprintf("HTTP/2 or HTTP/3 requests were delayed or refused because the agent is limited to %d MiB of memory", r.memoryLimit>>20),
 		"raise MemoryMax or the container's limit", now)
 }
 

@@ -35,7 +35,7 @@ var arrows = map[string]string{
 	"candidacy":     "gossip/node",
 	"candidacy/sim": "candidacy gossip/node",
 
-	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
+	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/h3 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
@@ -44,6 +44,7 @@ var arrows = map[string]string{
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
+	"proxy/internal/h3":      "proxy/h1 proxy/internal/h2 proxy/internal/socket",
 	"proxy/internal/pool":    "gossip/node proxy/internal/socket",
 	"proxy/internal/rfc7239": "",
 	"proxy/internal/socket":  "",

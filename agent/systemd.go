@@ -20,7 +20,7 @@ func Inherited() ([]net.Listener, error) {
 		listens, err := unix.GetsockoptInt(int(f.Fd()), unix.SOL_SOCKET, unix.SO_ACCEPTCONN)
 		if err == nil && listens == 0 {
 			err = errors.New("not a listening socket; the socket unit needs ListenStream= " +
-				"and Accept=no")
+				"and Accept=no; for HTTP/3, the agent opens the UDP port itself")
 		}
 		if err == nil {
 			ln, err = net.FileListener(f)

@@ -18,15 +18,16 @@ import (
 // trackedConn is a client connection from accept until it is no longer served. Except for the
 // atomic fields and the socket, it belongs to the goroutine that serves it.
 type trackedConn struct {
-	state        atomic.Int32            // stateBusy, stateIdle or stateInterrupted
-	upgraded     atomic.Bool             // a tunnel; Shutdown does not wait for it
-	servingLocal atomic.Bool             // a local handler has its last request; likewise
-	http2        atomic.Pointer[h2.Conn] // nil for HTTP/1
+	state        atomic.Int32 // stateBusy, stateIdle or stateInterrupted
+	upgraded     atomic.Bool  // a tunnel; Shutdown does not wait for it
+	servingLocal atomic.Bool  // a local handler has its last request; likewise
+	engine       atomic.Value // a streamEngine; empty for HTTP/1
 
 	http1       h1Conn // embedded for cache locality
 	info        connInfo
 	pinnedConns atomic.Pointer[pool.PinnedConns] // see ntlm.go; usually nil
 
+	http3  *h3Conn        // replaces nc and socket for HTTP/3; otherwise nil
 	nc     net.Conn       // carries HTTP: the socket, or TLS over it
 	socket net.Conn       // as accepted
 	client netip.AddrPort // the peer, or from the PROXY header; 0.0.0.0 for a Unix socket
@@ -36,9 +37,32 @@ type trackedConn struct {
 	countedAddr netip.Addr   // key in connSet.perAddr; owned by connSet
 }
 
-// goAway sends GOAWAY on an HTTP/2 connection. HTTP/1 says so in its next response.
+// close closes the connection at once.
+func (t *trackedConn) close() {
+	if t.http3 != nil {
+		_ = t.http3.engine.Close()
+	} else {
+		_ = t.socket.Close()
+	}
+}
+
+// localAddr returns the server's address for local handlers, which expect that of a stream socket.
+func (t *trackedConn) localAddr() net.Addr {
+	if t.http3 != nil {
+		return net.TCPAddrFromAddrPort(t.local)
+	}
+	return t.nc.LocalAddr()
+}
+
+// streamEngine runs the streams of an HTTP/2 or HTTP/3 connection.
+type streamEngine interface {
+	GoAway()
+	OnlyLongLivedStreams() bool
+}
+
+// goAway sends GOAWAY on a multiplexed connection. HTTP/1 says so in its next response.
 func (t *trackedConn) goAway() {
-	if c := t.http2.Load(); c != nil {
+	if c, ok := t.engine.Load().(streamEngine); ok {
 		c.GoAway()
 	}
 }
@@ -50,7 +74,7 @@ const (
 	stateInterrupted // idle, and closeIfIdle is interrupting the read
 )
 
-// closeIfIdle interrupts an idle HTTP/1 connection, and sends GOAWAY on an HTTP/2 one.
+// closeIfIdle interrupts an idle HTTP/1 connection, and sends GOAWAY on any other.
 func (t *trackedConn) closeIfIdle() {
 	if t.state.CompareAndSwap(stateIdle, stateInterrupted) {
 		_ = t.socket.SetReadDeadline(socket.LongAgo)
@@ -68,8 +92,8 @@ func (t *trackedConn) markBusy() {
 
 // isLongLived reports whether Shutdown need not wait for the connection.
 func (t *trackedConn) isLongLived() bool {
-	c := t.http2.Load()
-	return t.upgraded.Load() || t.servingLocal.Load() || c != nil && c.OnlyLongLivedStreams()
+	c, ok := t.engine.Load().(streamEngine)
+	return t.upgraded.Load() || t.servingLocal.Load() || ok && c.OnlyLongLivedStreams()
 }
 
 // connSet holds the open connections of a server.
@@ -114,6 +138,28 @@ func (cs *connSet) addForAddr(t *trackedConn, limit int) bool {
 	cs.perAddr[a]++
 	t.countedAddr = a
 	return true
+}
+
+// exceededLimit counts a refusal if there is no place for another connection from an address, and
+// returns the setting that is responsible. Otherwise it returns "".
+func (cs *connSet) exceededLimit(a netip.Addr, limit, perAddr int) (setting string) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	switch {
+	case limit > 0 && len(cs.all) >= limit:
+		cs.refusedConns++
+		return "listen.connections"
+	case perAddr > 0 && cs.perAddr[a] >= perAddr:
+		cs.refusedPerAddr++
+		return "listen.connections_per_address"
+	}
+	return ""
+}
+
+func (cs *connSet) isClosed() bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.closed
 }
 
 // remove unregisters a connection that is no longer served.
@@ -208,7 +254,7 @@ type Room struct {
 	Files int // the file descriptor limit of the process; 0: none
 	Conns int // connections that fit in memory; 0: no limit
 
-	StreamMemory int64 // bytes for all HTTP/2 streams and their buffers; 0: no limit
+	StreamMemory int64 // bytes for all HTTP/2 and HTTP/3 streams; 0: no limit
 	// Memory is the memory limit of the process in bytes. Compression, rate limits and ForwardAuth
 	// each get a fixed share of it. 0: 1 GiB.
 	Memory int64
@@ -248,7 +294,7 @@ func (h *Handler) SetRoom(r Room) {
 	h.memory.SetTotal(r.Memory)
 }
 
-// DelayedStreams returns how many HTTP/2 streams ever had to wait for Room.StreamMemory.
+// DelayedStreams returns how many streams ever had to wait for Room.StreamMemory.
 func (h *Handler) DelayedStreams() int64 { return h.connLimiter.streams.Delayed() }
 
 // Crowd returns the open connections of all servers, and how many ever had to wait for a slot.
@@ -267,6 +313,19 @@ func (r *connLimiter) tryAcquire(s *Server, t *trackedConn) bool {
 		return true
 	}
 	r.open.Add(-1)
+	return false
+}
+
+// hasRoom reports whether n more clients would get a slot without waiting.
+func (r *connLimiter) hasRoom(s *Server, n int) bool {
+	size := r.limits.Load()
+	if size == nil {
+		return true
+	}
+	if limit := size.Most(s.h.InFlight()); int(r.open.Load())+n <= limit-limit/8 {
+		return true
+	}
+	r.totalWaits.Add(1)
 	return false
 }
 

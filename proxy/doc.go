@@ -3,11 +3,11 @@
 //
 // # Request flow
 //
-// A downstream, which is an HTTP/1 connection or an HTTP/2 stream, hands each request to an
+// A downstream, which is an HTTP/1 connection or a multiplexed stream, hands each request to an
 // exchange. One goroutine takes the exchange through these stages:
 //
 //	accept    server.go, connections.go    connection limits, PROXY protocol, TLS, shutdown
-//	parse     http1*.go, http2.go          the two downstreams
+//	parse     http1*.go to http3*.go       the downstream of each HTTP version
 //	dispatch  exchange.go                  local page, hop or route
 //	route     router.go, route.go          host, path and conditions select farm and rules
 //	rules     pipeline.go, rule_kinds.go   filters: access control, redirects, rewrites, limits

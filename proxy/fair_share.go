@@ -3,7 +3,6 @@ package proxy
 import (
 	"errors"
 	"log/slog"
-	"net"
 	"net/netip"
 	"strconv"
 	"sync/atomic"
@@ -90,18 +89,7 @@ func (x *exchange) StalledFor(now time.Time) time.Duration {
 	if x.hop != nil || x.client.Client != x.connInfo.socketPeer {
 		return 0
 	}
-	if x.isHTTP2 {
-		since := x.h2.stream.StalledSince()
-		if since.IsZero() {
-			return 0
-		}
-		d = now.Sub(since)
-	}
-	// A write blocks for a long time although a slow client keeps emptying the kernel's buffer.
-	if idle, backlog := socket.SendIdleTime(x.clientConn().socket); backlog || !x.isHTTP2 {
-		d = min(d, idle)
-	}
-	return d
+	return x.downstream.stalledFor(now, d)
 }
 
 // Evict ends a stalled upload with 408, which a front does not count against this member, and a
@@ -116,15 +104,7 @@ func (x *exchange) Evict() {
 		x.downstream.setBodyDeadline(socket.LongAgo)
 		return
 	}
-	if x.isHTTP2 {
-		x.h2.stream.Interrupt()
-		return
-	}
-	nc := x.clientConn().socket
-	if tcp, ok := nc.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // so that a response without a length does not look complete
-	}
-	go nc.Close() // it waits for reads and writes to return
+	x.downstream.evict()
 }
 
 // eviction records a call of Evict.
@@ -143,11 +123,4 @@ func (h *Handler) evictionFindings() []Finding {
 		"no free connection for other clients"
 	const remedy = "raise connections in [[farm]] or [[serve]], or block that client"
 	return []Finding{newFinding(findingStalled, problem, remedy, time.Time{})}
-}
-
-func (x *exchange) clientConn() *trackedConn {
-	if x.isHTTP2 {
-		return x.h2.c.tracked
-	}
-	return x.h1.c.tracked
 }

@@ -168,6 +168,21 @@ func (f *h1Downstream) abort() {
 	f.response.failed = true
 }
 
+// stalledFor asks the kernel, because a write blocks for a long time although a slow client keeps
+// emptying the send buffer.
+func (f *h1Downstream) stalledFor(_ time.Time, blocked time.Duration) time.Duration {
+	idle, _ := socket.SendIdleTime(f.c.tracked.socket)
+	return min(blocked, idle)
+}
+
+func (f *h1Downstream) evict() {
+	nc := f.c.tracked.socket
+	if tcp, ok := nc.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // so that a response without a length does not look complete
+	}
+	go nc.Close() // it waits for reads and writes to return
+}
+
 func (f *h1Downstream) disableKeepAlive() { f.c.isLastRequest = true }
 
 // beginLocal makes this the connection's last request.

@@ -35,7 +35,7 @@ func (s *Server) switchToHTTP2(t *trackedConn, nc net.Conn) {
 	c := &h2Conn{s: s, tracked: t}
 	account := s.h.connLimiter.streams.Open(uint64(rate.KeyOf(t.client.Addr())))
 	c.engine = s.http2.NewConn(socket.NewNonblockingWriter(nc), c, account)
-	t.http2.Store(c.engine)
+	t.engine.Store(c.engine)
 	t.handoff = c
 }
 
@@ -53,7 +53,7 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 	}
 	x := c.s.h.newExchange()
 	defer x.release()
-	x.isHTTP2 = true
+	x.isMultiplexed = true
 	x.h2 = h2Downstream{c: c, x: x, stream: stream}
 	f := &x.h2
 	head, refused := stream.HTTP1Headers()
@@ -89,9 +89,11 @@ func http2Limits(s *Site) h2.Limits {
 // HTTP2Faults yields Stats.BadHTTP2 for every reason, in a fixed order.
 func (s *Server) HTTP2Faults() iter.Seq2[string, uint64] { return s.http2.Faults }
 
-// mustSaveMemory reports whether the request is an HTTP/2 stream and the budget for those is in
+// mustSaveMemory reports whether the request is a multiplexed stream and the budget for those is in
 // demand. It should then prefer small buffers.
-func (x *exchange) mustSaveMemory() bool { return x.isHTTP2 && !x.h.connLimiter.streams.IsPlentiful() }
+func (x *exchange) mustSaveMemory() bool {
+	return x.isMultiplexed && !x.h.connLimiter.streams.IsPlentiful()
+}
 
 // bulkBufferSize returns the size of the buffer for reading a long response.
 func (x *exchange) bulkBufferSize() int {
@@ -101,10 +103,10 @@ func (x *exchange) bulkBufferSize() int {
 	return bulkReadSize
 }
 
-// chargeH2CStream charges an HTTP/2 request for its stream to an h2c member.
+// chargeH2CStream charges a multiplexed request for its stream to an h2c member.
 func (x *exchange) chargeH2CStream() {
-	if stream := x.h2.stream; stream != nil { // nil in a hedge
-		stream.SetHandlerMemory(h2c.StreamMemory)
+	if f, ok := x.downstream.(memoryCharger); ok {
+		f.setHandlerMemory(h2c.StreamMemory)
 	}
 }
 
@@ -125,6 +127,7 @@ var viaHeaderName, lengthHeaderName = []byte("via"), []byte("content-length")
 var _ interface {
 	downstream
 	responseChecker
+	memoryCharger
 } = (*h2Downstream)(nil)
 
 func (f *h2Downstream) readBody(p []byte) (int, error) {
@@ -139,11 +142,34 @@ func (f *h2Downstream) setBodyDeadline(t time.Time)          { f.stream.SetReadD
 func (f *h2Downstream) hasBufferedBody() bool                { return f.stream.BodyStarted() }
 func (f *h2Downstream) observeWrites(r socket.WriteObserver) { f.stream.SetWriteObserver(r) }
 
+func (f *h2Downstream) setHandlerMemory(n int) { f.stream.SetHandlerMemory(n) }
+func (f *h2Downstream) evict()                 { f.stream.Interrupt() }
+
+func (f *h2Downstream) stalledFor(now time.Time, _ time.Duration) time.Duration {
+	since := f.stream.StalledSince()
+	if since.IsZero() {
+		return 0
+	}
+	// A write blocks for a long time although a slow client keeps emptying the kernel's buffer.
+	if idle, backlog := socket.SendIdleTime(f.c.tracked.socket); backlog {
+		return min(now.Sub(since), idle)
+	}
+	return now.Sub(since)
+}
+
 func (f *h2Downstream) checkResponse(res *h1.Response) error {
+	if res.Status != 401 && !f.stream.IsWebSocket() {
+		return nil
+	}
+	return checkStreamResponse(f.x, res, f.stream.IsWebSocket())
+}
+
+// checkStreamResponse returns an error for a response that a multiplexed stream cannot carry.
+func checkStreamResponse(x *exchange, res *h1.Response, isWebSocket bool) error {
 	switch {
-	case res.Status == 401 && f.x.connInfo.tls && f.x.loginNeedsHTTP1(res): // h2c cannot fall back
+	case res.Status == 401 && x.connInfo.tls && x.loginNeedsHTTP1(res): // h2c cannot fall back
 		return failure.New(failure.HTTP1Required, nil)
-	case f.stream.IsWebSocket() && res.Status < 300 && !isValidWebSocketAccept(&f.x.req, res):
+	case isWebSocket && res.Status < 300 && !isValidWebSocketAccept(&x.req, res):
 		return failure.Newf(failure.WebSocketRejected, "the response status is %d", res.Status)
 	}
 	return nil
@@ -190,7 +216,7 @@ func (f *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
 		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(f.lengthBuf[:0], res.Length, 10)})
 	}
 	res.Fields = fields[:own]
-	return f.wrapWriteError(f.stream.WriteHeader(status, fields[own:]))
+	return wrapStreamWriteError(f.x, f.stream.WriteHeader(status, fields[own:]))
 }
 
 // omitsContentLength reports whether to leave out the length. curl 7 stops reading frames once it
@@ -199,9 +225,9 @@ func (f *h2Downstream) omitsContentLength() bool {
 	return !f.x.body.isEmpty && f.x.status/100 == 2 && !f.noBody && f.stream.HasUnboundedBody()
 }
 
-// wrapWriteError distinguishes the total timeout from a slow client.
-func (f *h2Downstream) wrapWriteError(err error) error {
-	if err != nil && socket.TimedOut(err) && f.x.reason == failure.None && f.x.totalTimeoutPassed(time.Now()) {
+// wrapStreamWriteError distinguishes the total timeout from a slow client.
+func wrapStreamWriteError(x *exchange, err error) error {
+	if err != nil && socket.TimedOut(err) && x.reason == failure.None && x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
 	}
 	return err
@@ -214,7 +240,7 @@ func (f *h2Downstream) write(p []byte) error {
 	if f.remaining -= int64(len(p)); f.remaining == 0 && len(p) > 0 {
 		f.discardRequestBody()
 	}
-	return f.wrapWriteError(f.stream.Write(p))
+	return wrapStreamWriteError(f.x, f.stream.Write(p))
 }
 
 func (f *h2Downstream) flush() error { return f.stream.Flush() }
@@ -227,7 +253,7 @@ func (f *h2Downstream) finish(trailers []h1.Field) error {
 		return f.flush()
 	}
 	f.discardRequestBody()
-	return f.wrapWriteError(f.stream.Finish(trailers))
+	return wrapStreamWriteError(f.x, f.stream.Finish(trailers))
 }
 
 // discardWindow is the flow control window for the rest of an unwanted request body.

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"slices"
@@ -54,7 +55,7 @@ func (x *exchange) findLocalHandler() http.Handler {
 }
 
 // The agent's own pages are http.Handlers, but no http.Server runs them. The request is built from
-// the parsed headers and the response is written to the downstream, in HTTP/1 and HTTP/2 alike.
+// the parsed headers and the response is written to the downstream, in every HTTP version.
 
 // serveLocal runs the status page or another local handler. A panic ends only this request.
 func (x *exchange) serveLocal() {
@@ -66,7 +67,7 @@ func (x *exchange) serveLocal() {
 	x.reason = failure.StatusPage
 	s, t := x.downstream.beginLocal()
 	s.conns.notifyShutdown()
-	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), http.LocalAddrContextKey, t.nc.LocalAddr()))
+	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), http.LocalAddrContextKey, t.localAddr()))
 	defer cancel()
 	w := &localResponseWriter{x: x, header: http.Header{}, cancel: cancel}
 	w.body.w = w
@@ -108,7 +109,7 @@ func (x *exchange) newLocalRequest(t *trackedConn, target *url.URL) *http.Reques
 		Method: string(x.req.Method), URL: target, RequestURI: string(x.req.Target),
 		Host: strings.Clone(x.host), Proto: x.outcome.Proto,
 		Header: make(http.Header, len(x.req.Fields)), Body: http.NoBody, ContentLength: max(x.req.Length, 0),
-		RemoteAddr: net.TCPAddrFromAddrPort(t.client).String(),
+		RemoteAddr: netip.AddrPortFrom(x.connInfo.peer, x.connInfo.peerPort).String(),
 	}
 	r.ProtoMajor, r.ProtoMinor, _ = http.ParseHTTPVersion(r.Proto)
 	if x.req.Framing == h1.FramingChunked {
@@ -119,7 +120,9 @@ func (x *exchange) newLocalRequest(t *trackedConn, target *url.URL) *http.Reques
 			r.Header.Add(string(f.Name), string(f.Value))
 		}
 	}
-	if t.client.Addr().IsUnspecified() {
+	if t.http3 != nil {
+		r.TLS = new(t.http3.quic.ConnectionState().TLS)
+	} else if t.client.Addr().IsUnspecified() {
 		r.RemoteAddr = t.socket.RemoteAddr().String()
 	}
 	if tc, ok := t.nc.(*tls.Conn); ok {

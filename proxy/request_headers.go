@@ -227,8 +227,8 @@ func (x *exchange) appendLoopHeaders(b []byte, at *attempt) []byte {
 		return b
 	}
 	b = append(b, "Via: 1."...)
-	if x.connInfo.proto == "HTTP/2.0" {
-		b = append(b[:len(b)-2], "2.0"...)
+	if proto := x.connInfo.proto; proto != "" {
+		b = append(b[:len(b)-2], proto[len("HTTP/")], '.', '0')
 	} else {
 		b = append(b, '0'+x.req.Minor)
 	}

@@ -38,6 +38,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	if page != nil {
 		page.SetHeaders(x.res)
 	}
+	if s := x.connInfo.tlsServer; s != nil && s.http3.enabled.Load() {
+		advertiseHTTP3(x, s)
+	}
 	body, framing, length := filter.Body(&x.clientBody), x.res.Framing, x.res.Length
 	if x.rules != nil {
 		via, body = x.rules.EditResponse(filter.Response{

@@ -37,6 +37,9 @@ type ServerConfig struct {
 	// AskFor lists the CAs for which a client certificate is requested. The handshake succeeds with
 	// any certificate or none; routes enforce it. nil requests none.
 	AskFor *x509.CertPool
+	// HTTP3 lets [Server.ServeHTTP3] accept connections, and advertises it in Alt-Svc while it runs.
+	// It requires TLS. Both transports share the connection limits.
+	HTTP3 bool
 	// ProxyFrom reports whether connections from an address start with a PROXY protocol header
 	// (version 1 or 2). A Unix socket has the address 0.0.0.0. nil means none do.
 	ProxyFrom func(netip.Addr) bool
@@ -49,16 +52,18 @@ type ServerConfig struct {
 	MaxConnsPerAddr int
 }
 
-// Stats holds a server's connection counters. All but Open are cumulative.
+// Stats holds a server's connection counters. All but the open ones are cumulative.
 type Stats struct {
-	Open     int
-	Accepted uint64 // including refused ones
+	Open      int
+	OpenHTTP3 int    // the part of Open that uses HTTP/3
+	Accepted  uint64 // including refused ones
 
 	RefusedConns   uint64 // over MaxConns or the Room
 	RefusedPerAddr uint64 // over MaxConnsPerAddr
 	BadProxy       uint64 // a required PROXY header was invalid or late
 	BadTLS         uint64 // the TLS handshake failed or timed out
 	BadHTTP2       uint64 // client protocol errors that ended a stream or connection
+	BadHTTP3       uint64 // likewise
 	AcceptErrors   uint64 // failed accepts, such as for lack of file descriptors
 	Panics         uint64 // that ended a request or connection
 }
@@ -68,6 +73,7 @@ type Server struct {
 	h     *Handler
 	cfg   atomic.Pointer[serverConfig]
 	http2 h2.Server
+	http3 http3State
 	conns connSet
 
 	// serveStream handles an HTTP/2 request. Tests replace it.
@@ -118,6 +124,13 @@ func (s *Server) SetConfig(cfg ServerConfig) {
 		}
 	}
 	s.cfg.Store(next)
+	if http3 := cfg.HTTP3 && cfg.TLS != nil; s.http3.enabled.Swap(http3) && !http3 {
+		for _, t := range s.conns.list() {
+			if t.http3 != nil {
+				t.goAway()
+			}
+		}
+	}
 }
 
 // SetLeaving starts or cancels draining. A draining server still accepts and serves connections,
@@ -139,6 +152,7 @@ func (s *Server) Stats() Stats {
 	st := Stats{
 		Accepted: s.accepted.Load(), BadProxy: s.badProxy.Load(), BadTLS: s.badTLS.Load(),
 		AcceptErrors: s.acceptErrors.Load(), Panics: s.panics.Load(),
+		OpenHTTP3: int(s.http3.open.Load()), BadHTTP3: s.http3.faults.Load(),
 	}
 	for _, n := range s.http2.Faults {
 		st.BadHTTP2 += n
@@ -266,6 +280,7 @@ func (s *Server) closeListener() error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.closeListener()
 	s.acceptLoop.Wait() // include a connection that was just accepted
+	s.awaitHandshakes(ctx)
 	// A connection may be between states when it is signalled, so the signal is repeated.
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -287,6 +302,17 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 }
 
+// handshakeGrace is how long Shutdown waits for QUIC handshakes, which a client may have abandoned.
+const handshakeGrace = time.Second
+
+// awaitHandshakes waits until the QUIC handshakes in progress have become connections.
+func (s *Server) awaitHandshakes(ctx context.Context) {
+	ln := s.http3.listener.Load()
+	for end := time.Now().Add(handshakeGrace); ln != nil && ln.Handshakes() > 0 && ctx.Err() == nil && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
 // closeTimeout bounds the wait in Close, so that a bug cannot keep the process from exiting.
 const closeTimeout = 5 * time.Second
 
@@ -294,7 +320,7 @@ const closeTimeout = 5 * time.Second
 func (s *Server) Close() error {
 	err := s.closeListener()
 	for _, t := range s.conns.stopAdding() {
-		_ = t.socket.Close()
+		t.close()
 	}
 	timeout := time.NewTimer(closeTimeout)
 	defer timeout.Stop()
@@ -475,7 +501,7 @@ func (s *Server) handshake(t *trackedConn, cfg *tls.Config, early []byte) bool {
 	tc := tls.Server(socket.NewTLSTransport(t.socket, early, t.client, t.local), cfg)
 	err := tc.Handshake()
 	if err == nil {
-		t.nc, t.info.cert = tc, filter.ClientCertOf(tc)
+		t.nc, t.info.cert, t.info.tlsServer = tc, filter.ClientCertOf(tc), s
 		return true
 	}
 	state := tc.ConnectionState()

@@ -157,7 +157,7 @@ func (t *requestTrace) requestSpan(x *exchange) Span {
 		slog.String("url.scheme", clipAttribute(x.client.Proto)),
 		slog.String("url.path", clipAttribute(urlpath.WithoutParameters(x.path.Raw))),
 		slog.String("server.address", clipAttribute(x.hostName)),
-		slog.String("network.protocol.version", strings.Replace(strings.TrimPrefix(o.Proto, "HTTP/"), "2.0", "2", 1)),
+		slog.String("network.protocol.version", protocolVersion(o.Proto)),
 		slog.String("user_agent.original", clipAttribute(o.UserAgent)),
 		slog.String("backhand.farm", o.Farm),
 		slog.String("backhand.request_id", clipAttribute(requestID(x))),
@@ -217,4 +217,13 @@ func clipAttribute(s string) string { return strings.Clone(s[:min(len(s), maxAtt
 
 func millisAttr(key string, d time.Duration) slog.Attr {
 	return slog.Float64(key, float64(d.Microseconds())/1000)
+}
+
+// protocolVersion returns an HTTP version as OpenTelemetry spells it: 1.0, 1.1, 2 or 3.
+func protocolVersion(proto string) string {
+	version := strings.TrimPrefix(proto, "HTTP/")
+	if version == "1.0" {
+		return version
+	}
+	return strings.TrimSuffix(version, ".0")
 }

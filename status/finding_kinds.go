@@ -141,6 +141,11 @@ var findingKinds = []findingKind{
 		fix:      "Check its `node.address`, `gossip.accept`, keys and firewall.",
 	},
 	{
+		name:    "http3",
+		meaning: "The UDP port of a listener with `http3` is not being served. Clients use TCP.",
+		fix:     "Free the UDP port, or allow the agent to bind it. See [HTTP/3](http3.md).",
+	},
+	{
 		name:    "igmp",
 		meaning: "A switch stops delivering multicast, typically IGMP snooping without a querier.",
 		fix:     "Enable a querier, or use unicast. See [networking](networking.md).",
@@ -241,7 +246,7 @@ var findingKinds = []findingKind{
 	},
 	{
 		name: "room",
-		meaning: "Connections or HTTP/2 requests were delayed or rejected because of the file " +
+		meaning: "Connections or requests were delayed or rejected because of the file " +
 			"descriptor or memory limit, or a feature used up its share of the memory.",
 		fix: "Raise the limit. See [limits](limits.md).",
 	},
@@ -294,6 +299,11 @@ var findingKinds = []findingKind{
 		name:    "tracing",
 		meaning: "The collector is unreachable, rejects spans or is too slow, so spans are lost.",
 		fix:     "Check the collector and `tracing.endpoint`. See [tracing](tracing.md).",
+	},
+	{
+		name:    "udp_buffers",
+		meaning: "The kernel limits the UDP buffers, so fast HTTP/3 transfers lose packets.",
+		fix:     "Raise `net.core.rmem_max` and `net.core.wmem_max`. See [HTTP/3](http3.md).",
 	},
 	{
 		name:      "uncounted",

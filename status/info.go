@@ -78,6 +78,9 @@ type Listener struct {
 	Refused   []Count // connections closed immediately, by reason
 	Handshake uint64  // failed TLS handshakes
 	HTTP2     []Count // streams and connections closed for client errors, by reason
+
+	HTTP3Open   int    // the part of Open that uses HTTP/3
+	HTTP3Faults uint64 // HTTP/3 streams and connections closed for client errors
 }
 
 // Beats counts heartbeats since the agent started.

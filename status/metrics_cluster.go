@@ -26,6 +26,7 @@ type clusterCollector struct {
 	seriesOmitted, loadHighWater, beatsSent, beatsReceived, beatsRejected, ready                        *prometheus.Desc
 	warnings, unauthenticated, snapshotAge, buildInfo, chainDropped, logLinesLost, spansLost, held      *prometheus.Desc
 	connsOpen, connsAccepted, connsRefused, handshakeErrors, http2Faults, requestsPerBeat, herdingRisk  *prometheus.Desc
+	http3Open, http3Faults                                                                              *prometheus.Desc
 	nodeKey, nodesUnencrypted, nodesWithOtherKey, nodesLackingKey, finding                              *prometheus.Desc
 	active, streams, queued, capacity, demoted                                                          *prometheus.Desc
 
@@ -145,6 +146,11 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 		http2Faults: d("backhand_http2_faults_total",
 			"HTTP/2 streams and connections closed because of a client error or a limit, since "+
 				"the listener was opened.", "listener", "reason"),
+		http3Open: d("backhand_http3_connections",
+			"The part of backhand_connections that uses HTTP/3.", "listener"),
+		http3Faults: d("backhand_http3_faults_total",
+			"HTTP/3 streams and connections closed because of a client error or a limit, since "+
+				"the listener was opened.", "listener"),
 		handshakeErrors: d("backhand_tls_handshake_errors_total",
 			"Failed TLS handshakes since the listener was opened.", "listener"),
 		buildInfo: d("backhand_build_info",
@@ -157,6 +163,7 @@ func (c *clusterCollector) descs() []*prometheus.Desc {
 		c.peerAge, c.beatLateness, c.nodes, c.memberUp, c.candidate, c.outstanding, c.inFlight, c.memberRequests, c.memberFailures, c.memberRefusals, c.latency, c.seriesOmitted,
 		c.loadHighWater, c.beatsSent, c.beatsReceived, c.beatsRejected, c.ready, c.warnings, c.unauthenticated, c.snapshotAge, c.buildInfo,
 		c.chainDropped, c.logLinesLost, c.spansLost, c.held, c.bans, c.connsOpen, c.connsAccepted, c.connsRefused, c.handshakeErrors, c.http2Faults, c.requestsPerBeat, c.herdingRisk,
+		c.http3Open, c.http3Faults,
 		c.nodeKey, c.nodesUnencrypted, c.nodesWithOtherKey, c.nodesLackingKey, c.finding,
 		c.active, c.streams, c.queued, c.capacity, c.demoted,
 	}, slices.Concat(c.physicals.descs(), c.mirrors.descs(), c.splits.descs(), c.alerting.descs)...)
@@ -311,6 +318,8 @@ func (c *clusterCollector) collectListeners(e *metricEmitter, listeners []Listen
 			e.counter(c.connsRefused, r.N, name, sanitize(r.Name))
 		}
 		e.counter(c.handshakeErrors, l.Handshake, name)
+		e.gauge(c.http3Open, float64(l.HTTP3Open), name)
+		e.counter(c.http3Faults, l.HTTP3Faults, name)
 		for _, r := range l.HTTP2 {
 			e.counter(c.http2Faults, r.N, name, sanitize(r.Name))
 		}

@@ -40,6 +40,8 @@ type Listen struct {
 	// ConnectionsPerAddress limits concurrent connections per client address, which is taken from
 	// the PROXY header if there is one. Default: 0, no limit, because many users may share a NAT.
 	ConnectionsPerAddress int
+	// HTTP3 also serves HTTP/3, on the same port over UDP. It requires TLS. Default: false.
+	HTTP3 bool
 	// Mode sets the permissions of a Unix socket; connecting requires write access. Default: 0660.
 	Mode fs.FileMode
 
@@ -130,6 +132,7 @@ func (p *parser) readListen(s *section) {
 	if !ok {
 		return
 	}
+	p.checkHTTP3(&read)
 	p.listeners = append(p.listeners, read)
 	if s.Has("certificates") && !l.TLS() {
 		return // no usable certificate: stay closed rather than serve plain HTTP
@@ -147,6 +150,7 @@ func (p *parser) readListenOptions(s *section) Listen {
 		ProxyProtocol:         p.readNetworks(s, "proxy_protocol"),
 		Connections:           s.Integer("connections", p.defaultConnections(), 1, maxConnections),
 		ConnectionsPerAddress: s.Integer("connections_per_address", 0, 0, maxConnections),
+		HTTP3:                 s.Bool("http3"),
 		Mode:                  defaultSocketMode,
 	}
 	if s.Has("connections") && p.env.OpenFiles > 0 && l.Connections > p.env.OpenFiles {
@@ -163,6 +167,22 @@ func (p *parser) readListenOptions(s *section) Listen {
 		l.Mode = fs.FileMode(mode)
 	}
 	return l
+}
+
+// checkHTTP3 reports the settings that HTTP/3 cannot work with.
+func (p *parser) checkHTTP3(l *listener) {
+	if !l.conf.HTTP3 {
+		return
+	}
+	switch line := l.section.LineOf("http3"); {
+	case l.port == 0:
+		p.Wrong(line, "listen.http3 needs a UDP port, but the address is a Unix socket: remove it")
+	case !l.usesTLS():
+		p.Wrong(line, "listen.http3 applies only to a TLS listener: add certificates, or remove it")
+	case len(l.conf.ProxyProtocol) > 0:
+		p.Wrong(line, "listen.http3 cannot be combined with proxy_protocol, because QUIC has no PROXY "+
+			"header and clients would have the proxy's address: remove one of them")
+	}
 }
 
 // defaultConnections returns 80% of the file descriptor limit.

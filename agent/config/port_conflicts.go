@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
+	"slices"
 )
 
 // portClaim is a port that a setting binds. The zero Addr means all addresses, and an unspecified
@@ -35,6 +36,7 @@ func (p *parser) checkPortConflicts() {
 				"listen.address %q is the agent's control socket: use another path", l.text)
 		}
 	}
+	datagrams := p.checkHTTP3Ports(p.udpPortClaims())
 	m := p.cfg.Gossip.Memberlist
 	if m == nil || !m.Bind.Addr().IsValid() {
 		return
@@ -54,10 +56,30 @@ func (p *parser) checkPortConflicts() {
 			}
 		}
 	}
-	datagrams := p.udpPortClaims()
 	check("bind", "TCP", m.Bind.Port(), p.tcpPortClaims())
 	check("bind", "UDP", m.Bind.Port(), datagrams)
 	check("beat_port", "UDP", m.BeatPort, datagrams)
+}
+
+// checkHTTP3Ports reports HTTP/3 listeners that need one of the given UDP ports, and returns those
+// ports together with the listeners'.
+func (p *parser) checkHTTP3Ports(others []portClaim) (all []portClaim) {
+	all = slices.Clone(others)
+	for _, l := range p.listeners {
+		if !l.conf.HTTP3 || l.port == 0 || p.announceOnly {
+			continue
+		}
+		c := portClaim{fmt.Sprintf("HTTP/3 of [[listen]] %q", l.text), l.host, l.port}
+		if c.host == netip.IPv6Unspecified() {
+			c.host = netip.Addr{} // dual-stack
+		}
+		if i := slices.IndexFunc(others, c.conflictsWith); i >= 0 {
+			p.Wrong(l.section.LineOf("http3"), "listen.http3 needs UDP port %d, which conflicts with %s: "+
+				"use another port for one of them", l.port, others[i].owner)
+		}
+		all = append(all, c)
+	}
+	return all
 }
 
 // tcpPortClaims returns the ports of all TCP listeners.

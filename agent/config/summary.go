@@ -63,6 +63,9 @@ func (l Listen) String() string {
 	if l.TLS() {
 		notes = append(notes, "TLS")
 	}
+	if l.HTTP3 {
+		notes = append(notes, "HTTP/3")
+	}
 	if len(l.ProxyProtocol) > 0 {
 		notes = append(notes, "PROXY")
 	}

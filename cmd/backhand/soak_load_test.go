@@ -54,6 +54,9 @@ var soakClients = []soakClient{
 	{"HTTP/2 with TLS", (*soakSession).request},
 	{"HTTP/2 with TLS", (*soakSession).abortRequest},
 	{"HTTP/2 with TLS", (*soakSession).requestLocalResponse},
+	{"HTTP/3", (*soakSession).request},
+	{"HTTP/3", (*soakSession).abortRequest},
+	{"HTTP/3", (*soakSession).requestLocalResponse},
 	{"gRPC", (*soakSession).call},
 	{"gRPC", (*soakSession).call},
 }
@@ -92,7 +95,10 @@ func (l *soakLoad) connect(ctx context.Context) map[string]soakSession {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+	quic := newHTTP3Client(l.roots)
+	context.AfterFunc(ctx, quic.close)
 	return map[string]soakSession{
+		"HTTP/3":                      {url: "https://" + l.tlsAddr, http: quic.Client},
 		"HTTP/1.1":                    overHTTP(false, false, true),
 		"HTTP/1.1 without keep-alive": overHTTP(false, false, false),
 		"HTTP/1.1 with TLS":           overHTTP(false, true, true),

@@ -43,7 +43,7 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	}
 	front := c.agents[0]
 	load := &soakLoad{t: t, plainAddr: ownAddress(), tlsAddr: ownAddress(), roots: x509.NewCertPool()}
-	c.frontOnly = fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\nclient_ca = %[3]q\n",
+	c.frontOnly = fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\nclient_ca = %[3]q\nhttp3 = true\n",
 		load.plainAddr, load.tlsAddr, writeSoakCertificate(front, load.roots))
 	_, port, _ := net.SplitHostPort(load.tlsAddr)
 	c.frontOnly += strings.ReplaceAll(soakFeatureRoutes, "{port}", port)

@@ -220,7 +220,7 @@ func (b *bench) prepareSubjects(ctx context.Context) (map[string][]subject, erro
 		}
 		subjects[r.key] = mine
 		for _, p := range b.opt.against {
-			if r.member != "" || r.routes > 0 || r.tls && !p.supportsTLS() {
+			if r.member != "" || r.routes > 0 || r.tls && !p.supportsTLS(r) {
 				continue
 			}
 			s, err := b.otherProxySubject(r, p)

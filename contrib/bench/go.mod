@@ -1,4 +1,14 @@
-// Compares backhand's CPU cost with other proxies; see README.md. Standard library only.
+// Compares backhand's CPU cost with other proxies; see README.md.
 module backhand/contrib/bench
 
 go 1.26.0
+
+require github.com/quic-go/quic-go v0.66.0 // the HTTP/3 load
+
+require (
+	github.com/quic-go/qpack v0.6.0 // indirect
+	golang.org/x/crypto v0.59.0 // indirect
+	golang.org/x/net v0.63.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
+)

@@ -40,8 +40,13 @@ func allOtherProxies() []otherProxy {
 
 func (p otherProxy) name() string { return p.key }
 
-// supportsTLS reports whether the proxy is also measured in the TLS row.
-func (p otherProxy) supportsTLS() bool { return p.key != "apache" && p.key != "haproxy-splice" }
+// supportsTLS reports whether the proxy is measured in r as a row with TLS.
+func (p otherProxy) supportsTLS(r row) bool {
+	if r.http3 {
+		return p.key == "caddy"
+	}
+	return r.tls && p.key != "apache" && p.key != "haproxy-splice"
+}
 
 // checkInstalled returns an error that names the Debian package if the program is missing.
 func (p otherProxy) checkInstalled() error {
@@ -71,6 +76,7 @@ type templateData struct {
 	AsRoot  bool
 	Splice  bool
 	Cert    string // see writeCertificate; "" disables TLS
+	HTTP3   bool
 
 	Root, Body string   // origin only
 	Addrs      []string // origin only
@@ -133,7 +139,7 @@ func (b *bench) baseTemplateData(r row, name string) (v templateData, addr netip
 		v.Members = b.largeFarm
 	}
 	v.LogFile = filepath.Join(b.logDir, r.key+"-"+name+".log")
-	v.Threads = max(1, r.threads)
+	v.Threads, v.HTTP3 = max(1, r.threads), r.http3
 	if r.tls {
 		v.Cert, err = writeCertificate(v.Run)
 	}

@@ -119,7 +119,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	opt, file, err := parseFlags([]string{"-against", "nginx,haproxy,nginx", "-json", "x"}, &strings.Builder{})
-	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 9 {
+	if err != nil || file != "x" || len(opt.against) != 2 || opt.against[0].key != "nginx" || opt.reps != 12 || len(opt.rows) != 10 {
 		t.Errorf("%+v, %q, %v", opt, file, err)
 	}
 }

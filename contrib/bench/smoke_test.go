@@ -54,7 +54,7 @@ func origin(body string, addrs []string) error {
 // newTestBench returns a bench with short runs and a Go origin that serves only the small bodies.
 func newTestBench(t *testing.T, args ...string) *bench {
 	t.Helper()
-	opt, _, err := parseFlags(append([]string{"-tests", "k64,browser", "-reps", "1", "-secs", "0.4"}, args...), io.Discard)
+	opt, _, err := parseFlags(append([]string{"-tests", "k64,browser,h3", "-reps", "1", "-secs", "0.4"}, args...), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,6 +66,7 @@ func newTestBench(t *testing.T, args ...string) *bench {
 	b.warmup = 50 * time.Millisecond
 	b.opt.tests[0].spec.Conns = 8
 	b.opt.tests[1].spec.Conns, b.opt.tests[1].spec.Streams = 2, 4
+	b.opt.tests[2].spec.Conns, b.opt.tests[2].spec.Streams = 2, 4
 	for _, path := range []string{"/8k", "/30k", "/100k", "/10m"} {
 		delete(b.bodies, path)
 	}
@@ -77,6 +78,9 @@ func newTestBench(t *testing.T, args ...string) *bench {
 
 // testFor returns the test of a test bench that suits the row.
 func (b *bench) testFor(r row) test {
+	if r.http3 {
+		return b.opt.tests[2]
+	}
 	if r.tls {
 		return b.opt.tests[1]
 	}
@@ -156,7 +160,7 @@ func TestOtherProxies(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, r := range allRows() {
-				if r.key != "threads" && r.key != "hundred-log" && !(r.tls && p.supportsTLS()) {
+				if r.key != "threads" && r.key != "hundred-log" && !p.supportsTLS(r) {
 					continue
 				}
 				sub, err := b.otherProxySubject(r, p)

@@ -18,6 +18,7 @@ type row struct {
 	baseline     string // the key of a row that this one is compared with
 	threads      int    // of the proxy; 0 means 1
 	tls          bool   // clients connect over TLS
+	http3        bool   // the proxy also serves HTTP/3; backhand and Caddy only
 	routes       int    // the number of routes, if it is not 1; backhand only
 	routeKind    string // "paths" or "hosts"
 	keys         bool   // the two agents sign their requests and responses
@@ -38,6 +39,7 @@ func allRows() []row {
 		{key: "hop-keys", description: "two agents with keys", member: "run", baseline: oneHopRow, keys: true},
 		{key: "announce", description: "an announcing member", member: "announce", baseline: oneHopRow},
 		{key: "tls", description: "4 members, TLS", tls: true},
+		{key: "http3", description: "4 members, TLS and HTTP/3", tls: true, http3: true},
 	}
 }
 
@@ -105,6 +107,10 @@ func allTests() []test {
 	}
 	long, browser, shakes, idleTLS := h2(16, 4), h2(16, 16), h2(16, 1), h2(idleConns/4, 1)
 	long.Path, long.Length, browser.Browser, shakes.Close, idleTLS.Idle = "/100k", 100<<10, true, true, true
+	h3 := func(s load.Spec) load.Spec {
+		s.HTTP3 = true
+		return s
+	}
 	return []test{
 		{"k64", "1 KiB, 64 connections", kindLoad, get(64)},
 		{"k512", "1 KiB, 512 connections", kindLoad, get(512)},
@@ -124,6 +130,8 @@ func allTests() []test {
 		{"browser", "HTTP/2, 1 KiB, 16 connections of 16 streams, 12 headers", kindLoad, browser},
 		{"shakes", "HTTP/2, 1 KiB, a full handshake per request", kindLoad, shakes},
 		{"h2-idle", fmt.Sprintf("HTTP/2, %d idle connections", idleTLS.Conns), kindIdleMemory, idleTLS},
+		{"h3", "HTTP/3, 1 KiB, 16 connections of 16 streams", kindLoad, h3(h2(16, 16))},
+		{"h3-100k", "HTTP/3, 100 KiB, 16 connections of 4 streams", kindLoad, h3(long)},
 	}
 }
 
@@ -131,7 +139,7 @@ func (t test) name() string { return t.key }
 
 // reps returns how many of the repetitions run this test in row r.
 func (t test) reps(r row, all int) int {
-	if t.spec.TLS != r.tls {
+	if t.spec.TLS != r.tls || t.spec.HTTP3 != r.http3 {
 		return 0
 	}
 	if t.kind == kindLoad {

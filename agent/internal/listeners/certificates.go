@@ -109,7 +109,7 @@ func requestedAddr(hello *tls.ClientHelloInfo) netip.Addr {
 	if a, err := netip.ParseAddr(hello.ServerName); err == nil {
 		return a.Unmap()
 	}
-	if a, ok := hello.Conn.LocalAddr().(*net.TCPAddr); ok {
+	if a, ok := hello.Conn.LocalAddr().(interface{ AddrPort() netip.AddrPort }); ok { // TCP or UDP
 		return a.AddrPort().Addr().Unmap().WithZone("")
 	}
 	return netip.Addr{}

@@ -25,8 +25,11 @@ type Servers struct {
 	OnAccept func(from net.Addr) // called for each connection
 	Log      *slog.Logger
 	Auto     AutoCertFunc
+	// ResetSecret returns the secret from which the keys for QUIC's stateless resets are derived.
+	ResetSecret func() string
 
 	bySocket  map[*pausableListener]*server
+	udpPorts  map[string]*udpPort // by config.Listen.Key
 	published atomic.Pointer[[]publishedServer]
 }
 
@@ -67,6 +70,7 @@ type server struct {
 func (s *server) configure(l config.Listen) proxy.ServerConfig {
 	cfg := proxy.ServerConfig{NoHops: !l.Peers, MaxConns: l.Connections, MaxConnsPerAddr: l.ConnectionsPerAddress}
 	cfg.Name, cfg.MinTLS, cfg.AskFor = l.Key(), l.MinTLS, l.ClientCAs
+	cfg.HTTP3 = l.HTTP3
 	var auto AutoCertFunc
 	if l.Auto {
 		auto = s.auto
@@ -135,6 +139,7 @@ func (ss *Servers) syncListeners(g *component.Group) {
 		g.Go(func(ctx context.Context) { _ = s.proxy.Shutdown(ctx) })
 	}
 	ss.setServers(next)
+	ss.syncHTTP3(g)
 }
 
 // setServers replaces the set of servers and publishes it for the metrics.
@@ -168,6 +173,7 @@ func (ss *Servers) AddStatus(info *status.Info, _ time.Time) {
 		}
 		info.Listeners = append(info.Listeners, status.Listener{
 			Name: s.name, Open: n.Open, Accepted: n.Accepted, Handshake: n.BadTLS, HTTP2: http2,
+			HTTP3Open: n.OpenHTTP3, HTTP3Faults: n.BadHTTP3,
 			Refused: []status.Count{
 				{Name: "total", N: n.RefusedConns},
 				{Name: "address", N: n.RefusedPerAddr},

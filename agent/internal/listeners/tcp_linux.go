@@ -13,9 +13,7 @@ import (
 // connections inherit them, which saves four system calls each.
 func listenTCP(addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
-		var err error
-		ctlErr := c.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) })
-		return errors.Join(ctlErr, err)
+		return control(c, enableKeepAlive)
 	}}
 	return lc.Listen(context.Background(), "tcp", addr)
 }

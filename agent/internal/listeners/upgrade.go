@@ -75,6 +75,10 @@ func RemoveOnClose(ln net.Listener, remove bool) {
 // close".
 const lingerTimeout = 2 * time.Second
 
+// handshakeLinger is how long QUIC clients whose first packet reached this process may take to
+// start their handshake.
+const handshakeLinger = 300 * time.Millisecond
+
 // Linger waits up to lingerTimeout for open to report false.
 func Linger(ctx context.Context, open func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
@@ -95,7 +99,11 @@ func (ss *Servers) Retire(ctx context.Context) (keepRunning bool) {
 	for _, s := range ss.bySocket {
 		s.port.StopAccepting()
 		s.proxy.SetLeaving(true)
-		wg.Go(func() { Linger(ctx, func() bool { return s.proxy.Stats().Open > 0 }) })
+		var until time.Time
+		if s.port.conf.HTTP3 {
+			until = time.Now().Add(handshakeLinger)
+		}
+		wg.Go(func() { Linger(ctx, func() bool { return s.proxy.Stats().Open > 0 || time.Now().Before(until) }) })
 	}
 	wg.Wait()
 	return true

@@ -87,6 +87,19 @@ func (h *Handover) TakeListener(name string) net.Listener {
 	return ln
 }
 
+// TakeUDPConn removes and returns the named UDP socket, or nil.
+func (h *Handover) TakeUDPConn(name string) *net.UDPConn {
+	f := h.TakeFile(name)
+	if f == nil {
+		return nil
+	}
+	defer f.Close()
+	conn, err := net.FilePacketConn(f)
+	h.RecordError(name, err)
+	udp, _ := conn.(*net.UDPConn)
+	return udp
+}
+
 // RecordError records err for Err, unless it is nil.
 func (h *Handover) RecordError(name string, err error) {
 	if err != nil {

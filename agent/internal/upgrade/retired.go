@@ -34,12 +34,12 @@ func (r *Retired) Record(pid, requests int) {
 func (r *Retired) Requests() map[int]int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.requests, func(pid, _ int) bool { return hasExited(pid) })
+	maps.DeleteFunc(r.requests, func(pid, _ int) bool { return HasExited(pid) })
 	return maps.Clone(r.requests)
 }
 
-// hasExited reports whether a process is gone, or is a zombie that its parent has not reaped.
-func hasExited(pid int) bool {
+// HasExited reports whether a process is gone, or is a zombie that its parent has not reaped.
+func HasExited(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return errors.Is(unix.Kill(pid, 0), unix.ESRCH)

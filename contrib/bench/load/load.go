@@ -32,6 +32,7 @@ type Spec struct {
 
 	TLS     bool
 	Streams int  // HTTP/2 streams per connection; 0 uses HTTP/1.1 (TLS only)
+	HTTP3   bool // the streams use HTTP/3
 	Browser bool // send twelve headers instead of one (TLS only)
 }
 
@@ -82,6 +83,8 @@ func (s Spec) validate() error {
 		return errors.New("rate and duration give more than a million requests")
 	case s.TLS && (s.Rate > 0 || s.PostBytes > 0):
 		return errors.New("a rate and POST are not supported over TLS")
+	case s.HTTP3 && (!s.TLS || s.Streams < 1 || s.oneRequestPerConn()):
+		return errors.New("HTTP/3 needs TLS, streams and lasting connections")
 	case s.Rate > 0 && s.Idle:
 		return errors.New("a rate and idle connections are mutually exclusive")
 	}

@@ -104,6 +104,9 @@ func (c countingConn) Read(p []byte) (int, error) {
 
 // runConnection dials and uses one connection. It returns nil if another should follow.
 func (l *tlsLoad) runConnection() error {
+	if l.spec.HTTP3 {
+		return l.runHTTP3Connection()
+	}
 	protocol, runProtocol := "http/1.1", l.runHTTP1
 	if l.spec.Streams > 0 {
 		protocol, runProtocol = "h2", l.runHTTP2

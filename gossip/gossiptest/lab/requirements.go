@@ -49,6 +49,7 @@ func requirements() []requirement {
 		{"curl", requireProgram("curl"), "curl"},
 		{"nghttp", requireProgram("nghttp"), "nghttp2-client"},
 		{"h2load", requireProgram("h2load"), "nghttp2-client"},
+		{"gtlsclient", requireProgram("gtlsclient"), "ngtcp2-client"},
 		{"oauth2-proxy", requireProgram("oauth2-proxy"), ""}, // .ci/run installs it
 		{"prometheus", requireProgram("promtool"), "prometheus"},
 		{"python3", requireProgram("python3"), "python3"},

@@ -28,7 +28,12 @@ const certCacheTTL = time.Minute
 //
 //go:noinline
 func ClientCertOf(c *tls.Conn) *ClientCert {
-	if chain := c.ConnectionState().PeerCertificates; len(chain) > 0 {
+	return NewClientCert(c.ConnectionState().PeerCertificates)
+}
+
+// NewClientCert returns the certificate at the start of a client's chain, or nil if that is empty.
+func NewClientCert(chain []*x509.Certificate) *ClientCert {
+	if len(chain) > 0 {
 		return &ClientCert{chain: chain}
 	}
 	return nil

@@ -29,7 +29,7 @@ var (
 	errPseudoHeader = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header is " +
 		"missing, repeated or unknown."}
 	errConnectionHeader = &h1.Error{Status: 400, Reason: "connection", Text: "Connection-specific " +
-		"headers are not allowed in HTTP/2."}
+		"headers are allowed only in HTTP/1."}
 	errBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body length does " +
 		"not match Content-Length."}
 	errConnectProtocol = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT is not supported for " +

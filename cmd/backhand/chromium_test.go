@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	cdpruntime "github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+)
+
+// writeBrowserCertificate writes a new self-signed certificate with its key to file.
+func writeBrowserCertificate(t *testing.T, file string, names ...string) *x509.Certificate {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	must(err)
+	template := &x509.Certificate{DNSNames: names, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 3, 0)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	must(err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	must(err)
+	must(os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...), 0o600))
+	cert, err := x509.ParseCertificate(der)
+	must(err)
+	return cert
+}
+
+// browserSetup describes a Chromium that can reach only the sites of one test.
+type browserSetup struct {
+	// trust lists certificates of which one must be in a server's chain. An intermediate CA's also
+	// covers renewals.
+	trust []*x509.Certificate
+	// hosts maps host names or patterns, such as *.example.com, to an IP address with an optional
+	// port.
+	hosts map[string]string
+	// quic lists the origins, as host:port, for which Chromium uses HTTP/3 from the first request.
+	// It follows Alt-Svc only for hosts that are listed here with some port, because their CA is not
+	// a public one.
+	quic []string
+}
+
+// flags returns Chromium's command line options by name.
+func (s browserSetup) flags() map[string]string {
+	var keys, rules []string
+	for _, c := range s.trust {
+		sum := sha256.Sum256(c.RawSubjectPublicKeyInfo)
+		keys = append(keys, base64.StdEncoding.EncodeToString(sum[:]))
+	}
+	for host, addr := range s.hosts {
+		rules = append(rules, "MAP "+host+" "+addr)
+	}
+	return map[string]string{
+		"ignore-certificate-errors-spki-list": strings.Join(keys, ","),
+		"host-resolver-rules":                 strings.Join(append(rules, "MAP * ~NOTFOUND"), ", "),
+		"origin-to-force-quic-on":             strings.Join(s.quic, ","),
+	}
+}
+
+// browser is a running Chromium with one tab.
+type browser struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+// start starts a Chromium that ends with the test.
+func (s browserSetup) start(t *testing.T) browser {
+	t.Helper()
+	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
+		chromedp.NoSandbox, // the test may be root
+		chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("no-proxy-server", true),
+		chromedp.WSURLReadTimeout(time.Minute),
+	)
+	for name, value := range s.flags() {
+		opts = append(opts, chromedp.Flag(name, value))
+	}
+	runtime.LockOSThread() // Chromium is killed when the thread that started it ends
+	t.Cleanup(runtime.UnlockOSThread)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, opts...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	b := browser{t, ctx}
+	b.run()
+	return b
+}
+
+func (b browser) run(actions ...chromedp.Action) {
+	b.t.Helper()
+	if err := chromedp.Run(b.ctx, actions...); err != nil {
+		b.t.Fatalf("Chromium: %v", err)
+	}
+}
+
+// open loads a page and returns its protocol: http/1.1, h2 or h3.
+func (b browser) open(url string) (protocol string) {
+	b.t.Helper()
+	b.run(chromedp.Navigate(url))
+	return b.eval(`performance.getEntriesByType("navigation")[0].nextHopProtocol`)
+}
+
+// eval returns the value of a JavaScript expression, which is a string or a promise of one.
+func (b browser) eval(script string) (result string) {
+	b.t.Helper()
+	b.run(chromedp.Evaluate(script, &result, func(p *cdpruntime.EvaluateParams) *cdpruntime.EvaluateParams {
+		return p.WithAwaitPromise(true)
+	}))
+	return result
+}

@@ -1,0 +1,319 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/http3"
+	"golang.org/x/sys/unix"
+
+	"backhand/agent/agenttest"
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// http3Client is an HTTP client that uses only HTTP/3.
+type http3Client struct {
+	*http.Client
+	transport *http3.Transport
+	close     func()
+}
+
+// newHTTP3Client returns a client that expects the certificate of example.com at any address.
+func newHTTP3Client(roots *x509.CertPool) http3Client {
+	tr := &http3.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "example.com"}, DisableCompression: true}
+	// The transport forgets a connection after an aborted upload without closing it, and would let
+	// one canceled request fail a dial that others wait for.
+	open, closeAll := context.WithCancel(context.Background())
+	tr.Dial = func(_ context.Context, addr string, tlsConfig *tls.Config, config *quic.Config) (*quic.Conn, error) {
+		conn, err := quic.DialAddr(open, addr, tlsConfig, config)
+		if err == nil {
+			context.AfterFunc(open, func() { _ = conn.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "") })
+		}
+		return conn, err
+	}
+	return http3Client{&http.Client{Transport: tr, Timeout: time.Minute}, tr, closeAll}
+}
+
+// http3Host is an installed agent with a second listener, which has TLS.
+type http3Host struct {
+	*installed
+	tlsAddr, tlsURL, certFile string
+	roots                     *x509.CertPool
+}
+
+func installHTTP3(t *testing.T, tlsAddr string) *http3Host {
+	h := &http3Host{installed: install(t, "www1", ""), tlsAddr: tlsAddr, tlsURL: "https://" + tlsAddr, roots: x509.NewCertPool()}
+	h.certFile = writeSoakCertificate(h.installed, h.roots)
+	h.configure("http3 = true\n")
+	return h
+}
+
+// configure writes a configuration in which more follows the TLS listener's settings.
+func (h *http3Host) configure(more string) {
+	h.write(fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\n%s", h.tlsAddr, h.certFile, more))
+}
+
+func (h *http3Host) client() http3Client {
+	c := newHTTP3Client(h.roots)
+	h.t.Cleanup(c.close)
+	return c
+}
+
+// altSvc returns the Alt-Svc header of a response over TCP.
+func (h *http3Host) altSvc() string {
+	h.t.Helper()
+	tr := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: h.roots, ServerName: "example.com"}}
+	res, err := (&http.Client{Transport: tr, Timeout: time.Minute}).Get(h.tlsURL)
+	_, err = bodyOK(res, err)
+	h.must(err)
+	return res.Header.Get("Alt-Svc")
+}
+
+// awaitHTTP3 waits until HTTP/3 is advertised, and checks that it works.
+func (h *http3Host) awaitHTTP3() {
+	h.t.Helper()
+	_, port, _ := net.SplitHostPort(h.tlsAddr)
+	h.until("it advertises HTTP/3", func() bool { return strings.HasPrefix(h.altSvc(), `h3=":`+port+`"`) })
+	c := newHTTP3Client(h.roots)
+	defer c.close()
+	_, err := bodyOK(c.Get(h.tlsURL))
+	h.must(err)
+}
+
+// beginDownload starts a download over HTTP/3. The function checks its end, after close(h.finish).
+func (h *http3Host) beginDownload() (check func()) {
+	h.t.Helper()
+	res, err := h.client().Post(h.tlsURL+"/download", "text/plain", nil)
+	h.must(err)
+	result := make(chan string, 1)
+	go func() { // quic-go discards unread data when a connection closes
+		body, err := bodyOK(res, nil)
+		result <- fmt.Sprint(body, ", ", err)
+	}()
+	return func() {
+		h.t.Helper()
+		if got := <-result; got != "from www1, <nil>" {
+			h.t.Errorf("the download returned %s", got)
+		}
+	}
+}
+
+// startLoad sends POSTs over HTTP/3, on a lasting connection and on a new one each time. No client
+// can repeat them, because their bodies cannot be read twice.
+func (h *http3Host) startLoad() *customers {
+	ctx, cancel := context.WithCancel(h.t.Context())
+	var wg sync.WaitGroup
+	load := &customers{leave: sync.OnceFunc(func() { cancel(); wg.Wait() })}
+	h.t.Cleanup(load.leave)
+	for _, reconnects := range []bool{false, true} {
+		wg.Go(func() {
+			c := newHTTP3Client(h.roots)
+			defer c.close()
+			for tick := time.Tick(20 * time.Millisecond); ctx.Err() == nil; <-tick {
+				_, err := bodyOK(c.Post(h.tlsURL+"/page", "text/plain", io.NopCloser(strings.NewReader("order"))))
+				if err == nil {
+					load.served.Add(1)
+				} else if load.failed.Add(1) < 5 {
+					h.t.Errorf("%s: a request failed: %v", time.Now().Format(time.StampMilli), err)
+				}
+				if reconnects {
+					c.transport.CloseIdleConnections()
+				}
+			}
+		})
+	}
+	return load
+}
+
+// Each replaced process keeps a download, so four processes serve the port at the end. The TCP
+// socket comes from the service manager.
+func TestHTTP3Upgrades(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := installHTTP3(t, ownAddress())
+	h.start(socketPassed, (&installed{t: t, addr: h.tlsAddr}).socket())
+	h.awaitHTTP3()
+	load := h.startLoad()
+	var downloads []func()
+	var replaced []int
+	for range 3 {
+		downloads = append(downloads, h.beginDownload())
+		h.configure("http3 = true\n" + takenListener(t))
+		if _, out := h.command("upgrade"); !strings.Contains(out, "the port is in use") {
+			t.Fatal(out)
+		}
+		h.configure("http3 = true\n")
+		h.do("reload")
+		load.goOn(h.installed)
+		replaced = append(replaced, h.upgrade().OldPID)
+	}
+	load.goOn(h.installed)
+	close(h.finish)
+	for i, check := range downloads {
+		check()
+		h.until("the old process has exited", func() bool { return hasEnded(replaced[i]) })
+	}
+	load.goOn(h.installed)
+	load.leave()
+	t.Log(load.served.Load(), "requests")
+}
+
+func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
+	lab.Need(t, "root")
+	t.Parallel()
+	host, _, _ := net.SplitHostPort(ownAddress())
+	h := installHTTP3(t, host+":443")
+	h.start("")
+	h.awaitHTTP3()
+	wrapper := filepath.Join(h.dir, "unprivileged")
+	h.must(os.WriteFile(wrapper+".txt", fmt.Appendf(nil, "#!/bin/sh\nexec setpriv --bounding-set=-net_bind_service "+
+		"--inh-caps=-all %q \"$@\"\n", agenttest.BuildAgent(t)), 0o600))
+	// A file that this process has written may be open in a child that it is starting (ETXTBSY).
+	h.must(exec.Command("install", wrapper+".txt", wrapper).Run())
+	h.link(wrapper)
+	load := h.startLoad()
+	h.upgrade()
+	var capabilities uint64
+	if _, err := fmt.Sscanf(processSays(h.pid(), "CapEff"), "%x", &capabilities); err != nil || capabilities&(1<<unix.CAP_NET_BIND_SERVICE) != 0 {
+		t.Fatalf("the new process has the capabilities %x, %v", capabilities, err)
+	}
+	load.goOn(h.installed)
+	h.awaitHTTP3()
+}
+
+func TestHTTP3WithTheRelease(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	released := buildLatestRelease(t)
+	t.Run("hop", func(t *testing.T) { checkHTTP3Hop(t, released) })
+	t.Run("upgrade", func(t *testing.T) { checkHTTP3Upgrade(t, released) })
+}
+
+// checkHTTP3Hop sends HTTP/3 requests through a hop to a released agent.
+func checkHTTP3Hop(t *testing.T, released string) {
+	front, member := installHTTP3(t, ownAddress()), install(t, "www2", "")
+	text := hopping(t, "250ms") + onLoopback(t)
+	front.configure("http3 = true\n" + text)
+	member.write(text)
+	member.link(released)
+	front.start("")
+	member.start("")
+	front.sees(status.Up, member)
+	member.sees(status.Up, front.installed)
+	front.awaitHTTP3()
+	c := front.client()
+	for _, body := range []io.Reader{nil, strings.NewReader("order"), io.NopCloser(bytes.NewReader(make([]byte, 200<<10)))} {
+		if got, err := bodyOK(c.Post(front.tlsURL, "text/plain", body)); got != member.name {
+			t.Errorf("a POST with a %T returned %q, %v", body, got, err)
+		}
+	}
+}
+
+// checkHTTP3Upgrade upgrades from the release, back to it, and from it again.
+func checkHTTP3Upgrade(t *testing.T, released string) {
+	h := installHTTP3(t, ownAddress())
+	upgradeTo := func(program, settings string) {
+		h.link(program)
+		h.configure(settings)
+		h.upgrade()
+	}
+	h.link(released)
+	h.configure("")
+	h.start("")
+	upgradeTo(agenttest.BuildAgent(t), "http3 = true\n")
+	h.awaitHTTP3()
+	checkDownload := h.beginDownload()
+	if upgradeTo(released, ""); h.altSvc() != "" {
+		t.Error("the release advertises HTTP/3")
+	}
+	// The release has dropped the sockets, and the process with the download still has the port.
+	if upgradeTo(agenttest.BuildAgent(t), "http3 = true\n"); h.altSvc() != "" || !h.finds("http3") {
+		t.Errorf("Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
+	}
+	close(h.finish)
+	checkDownload()
+	h.awaitHTTP3()
+}
+
+func TestHTTP3Reloads(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := installHTTP3(t, ownAddress())
+	other, err := net.ListenPacket("udp", h.tlsAddr)
+	h.must(err)
+	defer other.Close()
+	h.start("")
+	if h.altSvc() != "" || !h.finds("http3") {
+		t.Errorf("with the UDP port in use, Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
+	}
+	other.Close()
+	h.awaitHTTP3()
+	h.until("the finding is gone", func() bool { return !h.finds("http3") })
+
+	checkDownload := h.beginDownload()
+	if n := scrape(h.installed)[fmt.Sprintf("backhand_http3_connections{listener=%q}", h.tlsAddr)]; n < 1 {
+		t.Errorf("the metric shows %v connections", n)
+	}
+	h.configure("")
+	h.do("reload")
+	if _, err := h.client().Get(h.tlsURL); err == nil || h.altSvc() != "" {
+		t.Errorf("after turning it off, a request returned %v, and Alt-Svc is %q", err, h.altSvc())
+	}
+	close(h.finish)
+	checkDownload()
+	h.until("the UDP port is free", func() bool {
+		c, err := net.ListenPacket("udp", h.tlsAddr)
+		return err == nil && c.Close() == nil
+	})
+	h.configure("http3 = true\n")
+	h.do("reload")
+	h.awaitHTTP3()
+
+	h.roots = x509.NewCertPool()
+	h.roots.AddCert(writeBrowserCertificate(t, h.certFile, "example.com"))
+	h.do("reload")
+	h.awaitHTTP3()
+}
+
+func TestHTTP3RestartAndShutdown(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	h := installHTTP3(t, ownAddress())
+	stop := h.start("")
+	h.awaitHTTP3()
+	c := h.client()
+	res, err := c.Post(h.tlsURL+"/download", "text/plain", nil)
+	h.must(err)
+	stop(syscall.SIGKILL)
+	stop = h.start("")
+	_, _ = bodyOK(c.Get(h.tlsURL)) // its packets provoke the reset
+	if _, err := bodyOK(res, nil); err == nil || !strings.Contains(err.Error(), "stateless reset") {
+		t.Errorf("a download from the killed process ended with %v", err)
+	}
+
+	checkDownload := h.beginDownload()
+	h.must(syscall.Kill(h.pid(), syscall.SIGTERM))
+	h.until("it shuts down", func() bool { return strings.Contains(h.logged(), "shutting down") })
+	close(h.finish)
+	checkDownload()
+	stop(0)
+	if !strings.Contains(h.logged(), "no requests were aborted") {
+		t.Error("the shutdown was not graceful")
+	}
+}
