@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
+	"fmt"
 	"os"
 	"runtime"
 	"slices"
@@ -18,6 +19,8 @@ import (
 
 	cdpruntime "github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // writeBrowserCertificate writes a new self-signed certificate with its key to file.
@@ -98,7 +101,45 @@ func (s browserSetup) start(t *testing.T) browser {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, opts...)
 	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx)
+	return openTab(ctx, t)
+}
+
+// startOn starts a Chromium on a lab host, with its debugging port at the given port there.
+func (s browserSetup) startOn(t *testing.T, host *lab.Host, port int, moreArgs ...string) browser {
+	t.Helper()
+	// Chromium's child processes may still write to the profile when t.TempDir would remove it.
+	dir, err := os.MkdirTemp("", "chromium")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	args := append(s.args(dir), fmt.Sprint("--remote-debugging-port=", port))
+	process := host.Start(t, "chromium", append(args, moreArgs...)...)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	t.Cleanup(cancel)
+	if err := process.WaitFor(ctx, "DevTools listening"); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel = chromedp.NewRemoteAllocator(ctx, "http://"+host.Forward(t, fmt.Sprint("127.0.0.1:", port)))
+	t.Cleanup(cancel)
+	return openTab(ctx, t)
+}
+
+// args returns the command line of a headless Chromium with its profile in dir.
+func (s browserSetup) args(dir string) []string {
+	args := []string{
+		"--headless", "--no-sandbox", "--no-proxy-server", "--disable-gpu", "--no-first-run",
+		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + dir,
+	}
+	for name, value := range s.flags() {
+		args = append(args, "--"+name+"="+value)
+	}
+	return args
+}
+
+func openTab(ctx context.Context, t *testing.T) browser {
+	t.Helper()
+	ctx, cancel := chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
 	b := browser{t, ctx}
 	b.run()

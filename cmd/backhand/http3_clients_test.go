@@ -129,12 +129,8 @@ func TestHTTP3OnASharedAddress(t *testing.T) {
 			b.keepers[holder].Stop(t)
 		}
 	}
-	// The debugging port would be in the client's network namespace, so Chromium runs on its own.
-	args := []string{"--headless", "--no-sandbox", "--no-proxy-server", "--disable-gpu", "--user-data-dir=" + filepath.Join(b.dir, "chromium"), "--dump-dom"}
 	setup := browserSetup{trust: []*x509.Certificate{cert}, hosts: map[string]string{"example.com": sharedV4}, quic: []string{"example.com:443"}}
-	for name, value := range setup.flags() {
-		args = append(args, "--"+name+"="+value)
-	}
+	args := append(setup.args(filepath.Join(b.dir, "chromium")), "--dump-dom")
 	if out := fetch(2, "chromium", append(args, "https://example.com/")...); !strings.Contains(out, ">hello<") {
 		t.Errorf("Chromium:\n%s", out)
 	}

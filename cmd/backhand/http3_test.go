@@ -200,7 +200,7 @@ func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
 func TestHTTP3WithTheRelease(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	released := buildLatestRelease(t)
+	released := buildRelease(t, "1.2")
 	t.Run("hop", func(t *testing.T) { checkHTTP3Hop(t, released) })
 	t.Run("upgrade", func(t *testing.T) { checkHTTP3Upgrade(t, released) })
 }

@@ -37,7 +37,8 @@ import (
 // validates DNS-01 challenges there. A test needs "root", "ip", "nft" and "knot".
 type wildcardCA struct {
 	roots  *x509.CertPool // for clients of the agents
-	issued atomic.Int32   // certificates so far
+	issuer *x509.Certificate
+	issued atomic.Int32 // certificates so far
 
 	t     *testing.T
 	host  *lab.Host
@@ -108,6 +109,7 @@ func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
 	signer := ca.New(quiet, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: 2000}})
 	web := wfe.New(quiet, c.store, va.New(quiet, 0, 0, false, c.knot, c.store), signer, []string{"ca.example.com"}, false, false, 0, 0)
 	c.roots.AppendCertsFromPEM(signer.GetRootCert(0).PEM())
+	c.issuer = signer.GetIntermediateCert(0).Cert
 	pebble := web.Handler()
 	server := &httptest.Server{Config: &http.Server{ErrorLog: quiet, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/finalize-order/") {

@@ -43,7 +43,7 @@ certificates = ["auto"]
 // without wildcards.
 func TestWildcardCertificateWithKnot(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "knot")
-	program, released, dir := agenttest.BuildAgent(t), buildLatestRelease(t), t.TempDir()
+	program, released, dir := agenttest.BuildAgent(t), buildRelease(t, "1.2"), t.TempDir()
 	l := lab.New(t, 4)
 	ca := startWildcardCA(t, l.Host(4))
 	run := func(args ...string) string {
