@@ -128,7 +128,7 @@ func (s browserSetup) startOn(t *testing.T, host *lab.Host, port int, moreArgs .
 // args returns the command line of a headless Chromium with its profile in dir.
 func (s browserSetup) args(dir string) []string {
 	args := []string{
-		"--headless", "--no-sandbox", "--no-proxy-server", "--disable-gpu", "--no-first-run",
+		"--headless", "--no-sandbox", "--no-proxy-server", "--disable-gpu", "--no-first-run", "--log-level=3",
 		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + dir,
 	}
 	for name, value := range s.flags() {

@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -52,14 +51,17 @@ member = [{ name = "app", url = "http://10.58.4.3:8080" }]
 `
 
 // manySitesLoad posts to all sites on both load balancers in a loop. The origin responds with the
-// site's header, the HTTP version from Via and the request body. The first failure ends the loop.
+// site's header and the request body. served counts the requests over the expected protocol.
 const manySitesLoad = `
 window.served = 0, window.failure = "";
+new PerformanceObserver(list => list.getEntries().filter(e => e.initiatorType == "fetch").forEach(e => {
+	if (e.nextHopProtocol == %[2]q) served++; else failure ||= e.name + " used " + e.nextHopProtocol;
+})).observe({type: "resource"});
 (async () => {
-	for (let i = 0; i < 100000; i++, served++) {
-		const site = 1 + i %% %d, url = "https://site" + site + ".example.com:" + (8441 + Math.floor(i / %[1]d) %% 2);
+	for (let i = 0; i < 100000; i++) {
+		const site = 1 + i %% %[1]d, url = "https://site" + site + ".example.com:" + (8441 + Math.floor(i / %[1]d) %% 2);
 		const res = await fetch(url, {method: "POST", body: "order" + i}).catch(e => { throw url + ": " + e; });
-		const text = await res.text(), [, release] = text.match("^" + site + "-(\\w+) %s order" + i + "$") ?? [];
+		const text = await res.text(), [, release] = text.match("^" + site + "-(\\w+) order" + i + "$") ?? [];
 		if (!release) throw url + ": " + res.status + " " + text;
 		window.release = release;
 		await new Promise(resolve => setTimeout(resolve, 10));
@@ -98,9 +100,9 @@ func TestManySitesUnderOneWildcard(t *testing.T) {
 
 	origin := &httptest.Server{Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		version, _, _ := strings.Cut(r.Header.Get("Via"), " ")
+		w.Header().Set("Timing-Allow-Origin", "*")
 		w.Header().Set("Access-Control-Allow-Origin", "*")
-		fmt.Fprintf(w, "%s %s %s", r.Header.Get("X-Site"), strings.TrimSuffix(version, ".0"), body)
+		fmt.Fprintf(w, "%s %s", r.Header.Get("X-Site"), body)
 	})}}
 	var err error
 	origin.Listener, err = l.Host(3).Listen(t.Context(), "tcp", "10.58.4.3:8080")
@@ -124,29 +126,29 @@ func TestManySitesUnderOneWildcard(t *testing.T) {
 		}
 	}
 	browsers := map[string]browser{
-		"1.1": setup.startOn(t, clientHost, 9221, "--disable-quic", "--disable-http2"),
-		"2":   setup.startOn(t, clientHost, 9222, "--disable-quic"),
+		"http/1.1": setup.startOn(t, clientHost, 9221, "--disable-quic", "--disable-http2"),
+		"h2":       setup.startOn(t, clientHost, 9222, "--disable-quic"),
 	}
 	setup.quic = origins
-	browsers["3"] = setup.startOn(t, clientHost, 9223)
+	browsers["h3"] = setup.startOn(t, clientHost, 9223)
 	first := ca.waitForCertificate("site1.example.com", nil, fronts...)
-	for version, b := range browsers {
+	for protocol, b := range browsers {
 		b.open("https://" + origins[0])
-		b.eval(fmt.Sprintf(manySitesLoad, numSites, version))
+		b.eval(fmt.Sprintf(manySitesLoad, numSites, protocol))
 	}
 	awaitRound := func(after, release string) {
 		t.Helper()
 		for _, b := range browsers {
 			b.eval(`window.served = 0, ""`)
 		}
-		for version, b := range browsers {
+		for protocol, b := range browsers {
 			lab.Eventually(t, 2*time.Minute, func() error {
-				switch got := b.eval(fmt.Sprintf(`failure || (served > %d ? release : "")`, len(origins))); got {
+				switch got := b.eval(fmt.Sprintf(`failure || (served > %d ? release : "")`, len(origins)+5)); got {
 				case "":
-					return fmt.Errorf("HTTP/%s after %s: too few requests", version, after)
+					return fmt.Errorf("%s after %s: too few requests", protocol, after)
 				case release:
 				default:
-					t.Fatalf("HTTP/%s after %s: %s", version, after, got)
+					t.Fatalf("%s after %s: %s", protocol, after, got)
 				}
 				return nil
 			})
