@@ -51,7 +51,8 @@ func TestReloadChangesTheFormatOfTheAccessLog(t *testing.T) {
 	file := fmt.Sprintf("{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n[log]\naccess = %q\n", o.URL, path)
 	f := start(t, file, Options{})
 	f.get("/before")
-	if err := f.handler.Drain(t.Context()); err != nil { // its line is written when the client has its answer already
+	// The line is logged after the client has its response.
+	if err := f.handler.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	f.write(file + "format = \"json\"\n")
@@ -87,11 +88,11 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 		o      *proxy.Outcome
 		allows float64
 	}{
-		"without a log":                {config.Log{}, &plain, 0},
-		"one that failed, without":     {config.Log{}, &failed, 0},
-		"with a combined line":         {combined, &plain, 0},
-		"one that failed, with a line": {combined, &failed, 0},
-		"with a line of JSON":          {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
+		"without a log":                  {config.Log{}, &plain, 0},
+		"failed request without a log":   {config.Log{}, &failed, 0},
+		"with a combined line":           {combined, &plain, 0},
+		"failed request with a log line": {combined, &failed, 0},
+		"with a line of JSON":            {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(quiet)}
@@ -100,7 +101,7 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 				t.Errorf("%v allocations", n)
 			}
 			if got := a.metrics.Total().Requests; got < 2000 {
-				t.Errorf("%d requests counted", got)
+				t.Errorf("counted %d requests, want at least 2000", got)
 			}
 		})
 	}

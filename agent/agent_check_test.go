@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// checked is an agent that HAProxy may ask at the second address, and its origin.
+// checked configures an agent with an origin. Its second address answers HAProxy's agent checks.
 const checked = `{head}
 [[serve]]
 farm = "web"
@@ -27,7 +27,7 @@ listen = %q
 allow = [%q]
 `
 
-// line asks an agent over TCP as HAProxy does, with something to say of its own.
+// line performs an agent check over TCP as HAProxy does, including an agent-send string.
 func line(addr string) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, 5*time.Second)
 	if err != nil {
@@ -47,7 +47,7 @@ func (f *fixture) hears(addr, want string) {
 	f.eventually(func() error {
 		got, err := line(addr)
 		if err != nil || !strings.HasPrefix(got, want) || strings.Count(got, "\n") != 1 {
-			return fmt.Errorf("HAProxy hears %q, %v; want %q", got, err, want)
+			return fmt.Errorf("HAProxy got %q, %v; want %q", got, err, want)
 		}
 		return nil
 	})
@@ -94,7 +94,7 @@ func TestAgentCheckReportsLoad(t *testing.T) {
 	for range 4 {
 		<-entered
 	}
-	f.answersLater("1") // below 200; how slowly is the business of TestWeightsDoNotOscillate
+	f.answersLater("1") // below 200; TestWeightsDoNotOscillate tests how slowly
 }
 
 func TestAgentCheckAcrossReloads(t *testing.T) {
@@ -109,7 +109,7 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 		t.Helper()
 		f.eventually(func() error {
 			if got, err := line(addr); err == nil {
-				return fmt.Errorf("%s still says %q", addr, got)
+				return fmt.Errorf("the old address %s still responds with %q", addr, got)
 			}
 			return nil
 		})
@@ -123,15 +123,15 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 
 	_, port, _ := net.SplitHostPort(second)
 	if err := reload(fmt.Sprintf(checked, o.URL, ":"+port, "127.0.0.1")); err != nil {
-		t.Fatalf("all addresses instead of one: %v", err)
+		t.Fatalf("reload from one address to all addresses: %v", err)
 	}
 	f.hears(second, "100% up")
 
-	// A port that is taken changes nothing, not even where the one before had to make room first.
+	// A reload onto a port in use changes nothing, even if the old listener had to be closed first.
 	taken := listenOn(t, "tcp", "127.0.0.2:0")
 	err := reload(fmt.Sprintf(checked, o.URL, taken.Addr().String(), "127.0.0.1"))
 	if err == nil || !strings.Contains(err.Error(), "agent_check: listen") || !strings.Contains(err.Error(), "the port is in use") {
-		t.Errorf("a port that is taken: %v", err)
+		t.Errorf("reload onto a port in use: got %v, want a listen error", err)
 	}
 	f.hears(second, "100% up")
 
@@ -140,7 +140,7 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	}
 	f.eventually(func() error {
 		if got, err := line(second); err == nil && got != "" {
-			return fmt.Errorf("who may not ask hears %q", got)
+			return fmt.Errorf("a client that is not allowed got %q, want no response", got)
 		}
 		return nil
 	})
@@ -151,16 +151,16 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	silent(second)
 }
 
-// answersLater waits until HAProxy would be told so when the first minutes are over.
+// answersLater waits until this is the response that HAProxy would get after the first minutes.
 func (f *fixture) answersLater(want string) {
 	f.t.Helper()
-	// Who asks twice is waited for at the end.
+	// Shutdown waits for a client that checks twice.
 	somebody := func() netip.Addr { return netip.AddrFrom16(node.NewID()) }
 	f.agentCheck.Reply(time.Now(), somebody())
 	later := time.Now().Add(2 * time.Minute)
 	f.eventually(func() error {
 		if got := f.agentCheck.Reply(later, somebody()); !strings.HasPrefix(got, want) || strings.HasSuffix(got, "ready") {
-			return fmt.Errorf("it says %q, want %q", got, want)
+			return fmt.Errorf("got %q, want %q", got, want)
 		}
 		return nil
 	})

@@ -27,13 +27,13 @@ func TestLoneAgentServesItsOrigin(t *testing.T) {
 	}
 	status, body := f.get("/backhand/")
 	if status != 200 || !strings.Contains(body, "www1") {
-		t.Errorf("the page: %d, without www1: %.200s", status, body)
+		t.Errorf("status page: got %d, want 200 and www1 in the body: %.200s", status, body)
 	}
 }
 
 func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	o := origin(t, "o1") // answers, but not with a status page
+	o := origin(t, "o1") // responds, but not with a status page
 	f := prepare(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\nstatus_url = \""+o.URL+"/server-status?auto\"\n"+
 		"[gossip]\ninterval = \"100ms\"\n")
 	if err := f.open(Options{}); err != nil {
@@ -43,7 +43,7 @@ func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 	said := func() int { return strings.Count(f.logged(), "cannot read status_url") }
 	f.eventually(func() error {
 		if said() == 0 {
-			return fmt.Errorf("it has logged:\n%s", f.logged())
+			return fmt.Errorf("the problem is not logged:\n%s", f.logged())
 		}
 		return nil
 	})
@@ -51,7 +51,7 @@ func TestUnreadableStatusPageIsLoggedOnce(t *testing.T) {
 		f.waitForSnapshot()
 	}
 	if n := said(); n != 1 {
-		t.Errorf("said %d times", n)
+		t.Errorf("the problem was logged %d times, want once", n)
 	}
 }
 
@@ -78,10 +78,12 @@ chain = ["byAge 6", "byRandom"]
 	if by["a"] < 10 || by["b"] < 10 {
 		t.Errorf("served %v, want both to have their part", by)
 	}
-	f.eventually(func() error { // a request is counted when its last byte is out, which the client may have seen before
+	// A request is counted after its last byte is sent, so the client may finish first.
+	f.eventually(func() error {
 		v, err := f.client().View(t.Context())
-		if err == nil && (len(v.Rows) != 4 || v.Requests < 60) { // two, the dead one, and this node, which serves nothing
-			err = fmt.Errorf("%d rows, %d requests", len(v.Rows), v.Requests)
+		// Two live servers, the dead one and this node.
+		if err == nil && (len(v.Rows) != 4 || v.Requests < 60) {
+			err = fmt.Errorf("got %d rows and %d requests, want 4 and at least 60", len(v.Rows), v.Requests)
 		}
 		return err
 	})
@@ -98,16 +100,16 @@ func TestReload(t *testing.T) {
 		return f.client().Do(t.Context(), "reload")
 	}
 
-	t.Run("a file with a mistake changes nothing", func(t *testing.T) {
+	t.Run("an invalid file changes nothing", func(t *testing.T) {
 		err := reload(fmt.Sprintf(serve, o.URL) + "[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byLod\"]\n")
 		if err == nil || !strings.Contains(err.Error(), `unknown function "byLod"`) {
 			t.Errorf("got %v", err)
 		}
 		if _, body := f.get("/"); !strings.HasPrefix(body, "old ") {
-			t.Errorf("served by %q", body)
+			t.Errorf("got %q, want a response from the old origin", body)
 		}
 	})
-	t.Run("a port that is taken changes nothing, not even what could be changed", func(t *testing.T) {
+	t.Run("a port in use rejects the whole reload", func(t *testing.T) {
 		taken, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -118,17 +120,17 @@ func TestReload(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		if _, body := f.get("/"); !strings.HasPrefix(body, "old ") {
-			t.Errorf("served by %q", body)
+			t.Errorf("got %q, want a response from the old origin", body)
 		}
 	})
-	t.Run("a new cluster needs a restart, and says so", func(t *testing.T) {
+	t.Run("a new cluster name is reported to need a restart", func(t *testing.T) {
 		err := reload(strings.Replace(fmt.Sprintf(serve, o.URL), "{head}",
 			fmt.Sprintf("cluster = \"other\"\n[node]\naddress = \"{listen}\"\nstate_dir = %q\n[[listen]]\naddress = \"{listen}\"\n", f.dir), 1))
 		if err == nil || !strings.Contains(err.Error(), "changing cluster requires a restart") {
 			t.Errorf("got %v", err)
 		}
 	})
-	t.Run("another origin, route and listener are taken over, and the node stays who it is", func(t *testing.T) {
+	t.Run("a new origin, route and listener apply, and the node keeps its identity", func(t *testing.T) {
 		second := freePort(t)
 		err := reload(fmt.Sprintf(serve, origin(t, "new").URL) + "[[listen]]\naddress = \"" + second + "\"\n" +
 			"[[route]]\npath = \"/gone\"\nfarm = \"nobody\"\nchain = [\"byAge\"]\nwhen_empty = \"503\"\n")
@@ -141,17 +143,17 @@ func TestReload(t *testing.T) {
 			}
 		}
 		if status, _ := f.get("/gone/x"); status != http.StatusServiceUnavailable {
-			t.Errorf("the new route answers %d", status)
+			t.Errorf("the new route returned %d, want 503", status)
 		}
 		if f.state.id != id || f.state.boot != boot {
-			t.Error("the node is another one")
+			t.Error("the node ID or boot ID changed")
 		}
 		v, err := f.client().View(t.Context())
 		if err != nil || v.Requests < 3 {
-			t.Errorf("the counters began anew: %d requests, %v", v.Requests, err)
+			t.Errorf("the counters were reset: %d requests, %v", v.Requests, err)
 		}
 	})
-	t.Run("a listener that is gone closes, the one that stays does not", func(t *testing.T) {
+	t.Run("a removed listener closes and the other stays open", func(t *testing.T) {
 		if err := reload(fmt.Sprintf(serve, o.URL)); err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +161,7 @@ func TestReload(t *testing.T) {
 			t.Errorf("listeners: %v", f.ports.ForTable(listeners.Listen))
 		}
 		if _, body := f.get("/"); !strings.HasPrefix(body, "old ") {
-			t.Errorf("served by %q", body)
+			t.Errorf("got %q, want a response from the old origin", body)
 		}
 	})
 }
@@ -187,11 +189,11 @@ func TestInFlightRequestKeepsRouteAcrossReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, body := f.get("/"); !strings.HasPrefix(body, "fast") {
-		t.Errorf("served by %q after the reload", body)
+		t.Errorf("got %q after the reload, want a response from the fast origin", body)
 	}
 	close(release)
 	if got := <-answer; got != "slow<nil>" {
-		t.Errorf("the request that was under way got %q", got)
+		t.Errorf("the in-flight request got %q, want a response from the slow origin", got)
 	}
 }
 
@@ -208,7 +210,7 @@ func TestTwoAgentsOfOneHost(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	})
-	t.Run("cannot share a port, and the second leaves nothing behind", func(t *testing.T) {
+	t.Run("cannot share a port, and the second releases its resources", func(t *testing.T) {
 		second := prepare(t, "")
 		second.url = f.url
 		second.write("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
@@ -219,7 +221,7 @@ func TestTwoAgentsOfOneHost(t *testing.T) {
 		second.url = "http://" + freePort(t)
 		second.write("{head}\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n")
 		if err := second.open(Options{}); err != nil {
-			t.Errorf("its state directory is still held: %v", err)
+			t.Errorf("the state directory is still locked: %v", err)
 		}
 		second.run()
 	})
@@ -249,16 +251,16 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 			return nil
 		}
 		c.Close()
-		return fmt.Errorf("it still accepts")
+		return fmt.Errorf("the agent still accepts connections")
 	})
 	select {
 	case err := <-f.done:
-		t.Fatalf("it ended with %v before its request did", err)
+		t.Fatalf("Run returned %v before the request finished", err)
 	default:
 	}
 	close(release)
 	if got := <-answer; got != "200 done <nil>" && got != "200done<nil>" {
-		t.Errorf("the request got %q", got)
+		t.Errorf("the in-flight request got %q, want 200 done", got)
 	}
 	if err := f.ended(); err != nil {
 		t.Error(err)
@@ -270,8 +272,8 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 	}
 }
 
-// An upgraded connection may live on for ever; a stopping agent waits for it no longer than for any request, and leaves no
-// goroutine of it behind.
+// An upgraded connection can stay open forever. A stopping agent waits no longer for it than for
+// any other request, and leaks none of its goroutines.
 func TestShutdownClosesUpgradedConnections(t *testing.T) {
 	t.Parallel()
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -302,7 +304,7 @@ func TestShutdownClosesUpgradedConnections(t *testing.T) {
 		t.Error(err)
 	}
 	if n := f.handler.InFlight(); n != 0 {
-		t.Errorf("%d requests are under way after the end", n)
+		t.Errorf("%d requests are in flight after shutdown, want 0", n)
 	}
 }
 
@@ -326,7 +328,7 @@ func TestLaterReloadWins(t *testing.T) {
 	f.run()
 	done := make(chan error, 2)
 	go func() { done <- f.Reload() }()
-	<-read // the first has read the file as it is now
+	<-read // the first reload has read the current file
 	f.write("{head}\n[proxy]\ntries = 7\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://127.0.0.1:1\" } ]\n")
 	go func() { done <- f.Reload() }()
 	close(goOn)
@@ -370,17 +372,17 @@ func TestControlSocket(t *testing.T) {
 		f.eventually(func() error {
 			v, err := c.View(t.Context())
 			if err == nil && string(v.Rows[0].State) != do.want.String() {
-				err = fmt.Errorf("after %s it is %s", do.what, v.Rows[0].State)
+				err = fmt.Errorf("wrong state after %s: %s", do.what, v.Rows[0].State)
 			}
 			return err
 		})
 	}
 	if err := NewClient(t.TempDir()).Do(t.Context(), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
-		t.Errorf("without an agent: %v", err)
+		t.Errorf("without an agent: got %v, want \"no agent is listening\"", err)
 	}
 }
 
-// Two agents over real multicast on lo, with TTL 0: nothing leaves the machine.
+// The agents use real multicast on lo with TTL 0, so no packet leaves the machine.
 func TestTwoAgentsDiscoverEachOther(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
@@ -437,7 +439,7 @@ address = "{listen}"
 		t.Fatal(err)
 	}
 	served(200)
-	// A front that moves is believed from its new address, as soon as that was announced.
+	// A load balancer that moves is trusted at its new address as soon as it has announced it.
 	front.url = "http://127.0.0.3:" + portIn(freePort(t))
 	front.write(text("www1", strings.TrimPrefix(front.url, "http://"),
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"removeSelf\", \"byAge 6\"]\n"))

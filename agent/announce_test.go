@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// beatsOf returns what an agent of cluster "test" announces to that destination on this host, as it comes.
+// beatsOf streams the beats that an agent of cluster "test" sends to a destination on this host.
 func beatsOf(t *testing.T, to string) <-chan node.Node {
 	t.Helper()
 	dst, err := gossip.ParseDestination(to)
@@ -50,7 +50,7 @@ func beatsOf(t *testing.T, to string) <-chan node.Node {
 	return out
 }
 
-// With an interval of a minute whatever comes within seconds of a change comes because of it.
+// The interval is one minute, so a beat that arrives within seconds was triggered by the change.
 func TestEachChangeIsAnnouncedImmediately(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -82,11 +82,11 @@ capacity = CAPACITY
 					return
 				}
 			case <-timeout:
-				t.Fatalf("%s, and no beat says %s", change, want)
+				t.Fatalf("%s: no beat announced %s", change, want)
 			}
 		}
 	}
-	next("it has started", "that it is up and ready", func(n *node.Node) bool {
+	next("after the start", "that it is up and ready", func(n *node.Node) bool {
 		return n.State == node.Up && n.Sequence >= 3 && n.Services[0].Ready
 	})
 	do := func(what func() error) {
@@ -96,17 +96,17 @@ capacity = CAPACITY
 		}
 	}
 	do(f.Drain)
-	next("it drains", "so", func(n *node.Node) bool { return n.State == node.Draining })
+	next("after a drain", "the drain", func(n *node.Node) bool { return n.State == node.Draining })
 	do(f.Undrain)
-	next("it drains no more", "so", func(n *node.Node) bool { return n.State == node.Up })
+	next("after an undrain", "that it is up", func(n *node.Node) bool { return n.State == node.Up })
 	f.write(strings.Replace(file, "CAPACITY", "7", 1))
 	do(f.Reload)
-	next("its capacity changed", "so", func(n *node.Node) bool { return n.Services[0].Slots == 7 })
+	next("after a capacity change", "the new capacity", func(n *node.Node) bool { return n.Services[0].Slots == 7 })
 
 	ln := origin.Listener
 	_ = ln.Close()
 	if status, _ := f.get("/"); status != http.StatusBadGateway && status != http.StatusServiceUnavailable {
-		t.Errorf("without an origin: %d", status)
+		t.Errorf("without an origin: got status %d, want 502 or 503", status)
 	}
 	next("a request could not connect to the origin", "that it is down", func(n *node.Node) bool { return !n.Services[0].Ready })
 	again, err := net.Listen("tcp", at)
@@ -117,7 +117,7 @@ capacity = CAPACITY
 	for range 2 {
 		f.origins.list()[0].origin.Probe(t.Context())
 	}
-	next("the origin answers", "that it is up", func(n *node.Node) bool { return n.Services[0].Ready })
+	next("after the origin recovered", "that it is up", func(n *node.Node) bool { return n.Services[0].Ready })
 	f.stop()
-	next("it stops", "that it leaves", func(n *node.Node) bool { return n.State == node.Leaving })
+	next("after the stop", "that it leaves", func(n *node.Node) bool { return n.State == node.Leaving })
 }

@@ -8,7 +8,7 @@ import (
 	"backhand/status/athena"
 )
 
-// query asks the engine n times, and returns how often each member was chosen.
+// query sends n queries to the Athena API and returns how often each member was chosen.
 func (f *fixture) query(n int, farm string) map[string]int {
 	f.t.Helper()
 	by := map[string]int{}
@@ -36,23 +36,23 @@ func TestAthenaQueryBurstIsSpread(t *testing.T) {
 	}
 }
 
-// Members that have told unequal figures, which stay as they are while a thousand ask: it is the chain that has to count what was
-// given away since.
+// The members have pushed different statistics, which do not change during 1,000 queries. To spread
+// the queries, the chain must count the assignments made since the last push.
 func TestAthenaThousandQueriesBetweenTwoPushes(t *testing.T) {
 	for _, row := range []struct {
 		name, chain string
 		least       map[string]int
 	}{
 		{
-			"a chain that adds what is outstanding spreads them", `'byExpr stat("load1") + outstanding'`,
+			"a chain that adds outstanding assignments spreads the queries", `'byExpr stat("load1") + outstanding'`,
 			map[string]int{"app01": 300, "app02": 300, "app03": 300},
 		},
 		{
-			"and none goes to who has told too much", `'byExpr stat("load1") < 4', 'byExpr stat("load1") + outstanding'`,
+			"an overloaded member gets none", `'byExpr stat("load1") < 4', 'byExpr stat("load1") + outstanding'`,
 			map[string]int{"app01": 450, "app02": 450},
 		},
-		{"a chain that ends in a pushed figure alone gives all to the idlest", `"byStat stat.load1"`, map[string]int{"app01": 1000}},
-		{"so does one that draws lots before", `"byRandom", "byStat stat.load1"`, map[string]int{"app01": 1000}},
+		{"a chain that ends with a pushed statistic sends all to the idlest member", `"byStat stat.load1"`, map[string]int{"app01": 1000}},
+		{"shuffling first makes no difference", `"byRandom", "byStat stat.load1"`, map[string]int{"app01": 1000}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			f := startAsked(t, physes("jobs", "chain = ["+row.chain+"]", "app01", "app02", "app03"))
@@ -88,7 +88,7 @@ func TestAthenaReturnsDistinctMembers(t *testing.T) {
 	for n, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 64: 3} {
 		c, err := f.Agent.athenaAPI.Balance(athena.Question{Farm: "jobs", Members: n})
 		if err != nil || len(c.Members) != want {
-			t.Errorf("of %d wanted there are %v, %v", n, c.Members, err)
+			t.Errorf("a query for %d members returned %v, %v", n, c.Members, err)
 		}
 		seen := map[string]bool{}
 		for _, m := range c.Members {
@@ -106,20 +106,20 @@ func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 	e, live := f.Agent.athenaAPI, f.Snapshot().Farm("jobs").Members[0].Live
 	f.query(3, "jobs")
 	if n := live.Outstanding(); n != 3 {
-		t.Errorf("%d are under way, want 3", n)
+		t.Errorf("%d assignments are outstanding, want 3", n)
 	}
 	for _, want := range []int64{2, 1, 0, 0} {
 		if err := e.Done([]athena.Ended{{Farm: "jobs", Member: "app01"}}); err != nil {
 			t.Fatal(err)
 		}
 		if n := live.Outstanding(); n != want {
-			t.Errorf("%d are under way, want %d", n, want)
+			t.Errorf("%d assignments are outstanding, want %d", n, want)
 		}
 	}
 	f.query(2, "jobs")
-	f.eventually(func() error { // nobody says that it is done
+	f.eventually(func() error { // no client reports that it is done
 		if n := live.Outstanding(); n != 0 {
-			return fmt.Errorf("%d are under way", n)
+			return fmt.Errorf("%d assignments are outstanding, want 0", n)
 		}
 		return nil
 	})
@@ -137,6 +137,6 @@ func TestAthenaExplainIsADryRun(t *testing.T) {
 		t.Errorf("chose %v, %v:\n%s", c.Members, err, text)
 	}
 	if m := f.Snapshot().Farm("jobs").Members; m[0].Live.Chosen()+m[1].Live.Chosen() != 0 {
-		t.Error("the question was counted as a query")
+		t.Error("the explain request was counted as a query")
 	}
 }

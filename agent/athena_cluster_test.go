@@ -9,7 +9,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// Two fronts over real multicast on lo, with TTL 0: what is said at one reaches the other.
+// The load balancers use real multicast on lo with TTL 0.
 func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
@@ -22,7 +22,7 @@ func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
 	two.says(phys(`h=app01,f="%o %l"`), "off 2.5\n")
 	two.eventually(func() error {
 		if got := two.good("/athena/balance?jobs,n=2"); got != "app02\n" {
-			return fmt.Errorf("the other front chose %q", got)
+			return fmt.Errorf("the other load balancer chose %q, want app02", got)
 		}
 		return nil
 	})
@@ -31,12 +31,12 @@ func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
 	two.good("/athena/update/farm?h=jobs,o=off")
 	one.says(farmsSay(`h=jobs,f="%o"`), "off\n")
 
-	three := launch("www3") // which has heard nothing of it
+	three := launch("www3") // it missed the updates
 	three.says(phys(standing), "app01 drain up in\napp02 on down in\n")
 	three.says(farmsSay(`h=jobs,f="%o"`), "off\n")
 }
 
-// startHearing runs an agent that hears the others of its cluster by multicast on lo, and that programs can ask.
+// startHearing runs an agent that serves the Athena API and receives multicast beats on lo.
 func startHearing(t *testing.T, cluster, name, text string) *asked {
 	t.Helper()
 	f, engine := prepare(t, ""), freePort(t)
@@ -51,18 +51,18 @@ func startHearing(t *testing.T, cluster, name, text string) *asked {
 	return &asked{f, "http://" + engine}
 }
 
-// knows waits until a node is heard.
+// knows waits until the agent has discovered the named node.
 func (a *asked) knows(name string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		if !slices.ContainsFunc(a.Snapshot().Nodes, func(n *node.Node) bool { return n.Name == name }) {
-			return fmt.Errorf("%s is not heard", name)
+			return fmt.Errorf("node %s has not been discovered", name)
 		}
 		return nil
 	})
 }
 
-// What a program pushes to its own agent, another host's chain reads.
+// A statistic that a program pushes to its local agent is available to the chains of other hosts.
 func TestAthenaStatisticsOfANodeReachOtherHosts(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
@@ -74,7 +74,7 @@ func TestAthenaStatisticsOfANodeReachOtherHosts(t *testing.T) {
 	idle.good("/athena/update/phys?h=idle,queue=1")
 	front.says(phys(`f="%h %{queue}\n"`), "busy 7\nidle 1\n")
 	for range 10 {
-		front.eventually(func() error { // the snapshot is a moment behind
+		front.eventually(func() error { // the snapshot lags slightly
 			if got := front.good("/athena/balance?web"); got != "idle\n" {
 				return fmt.Errorf("chose %q", got)
 			}

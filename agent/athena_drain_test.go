@@ -12,8 +12,8 @@ import (
 	"backhand/status"
 )
 
-// through sends a request through the agent, with a session's cookie or ""; it returns which origin has answered, and the
-// cookie that it set.
+// through sends a request through the agent with a session cookie, or none if it is "". It returns
+// the origin that responded and the cookie that was set.
 func (f *fixture) through(cookie string) (server, set string) {
 	f.t.Helper()
 	client := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -38,19 +38,20 @@ func (f *fixture) through(cookie string) (server, set string) {
 	return server, set
 }
 
-// sessionAt returns the cookie of a session at an origin.
+// sessionAt returns the cookie of a session on the given origin.
 func (f *fixture) sessionAt(origin string) string {
 	f.t.Helper()
-	for range 1000 { // one of two by chance
+	for range 1000 { // one of the two origins is picked at random
 		if server, cookie := f.through(""); server == origin && cookie != "" {
 			return cookie
 		}
 	}
-	f.t.Fatalf("no session began at %s", origin)
+	f.t.Fatalf("no session started on %s", origin)
 	return ""
 }
 
-// draining runs an agent in front of two physicals that keep sessions, of which the first drains, and has a session there.
+// draining runs an agent in front of two static servers with sticky sessions. It opens a session on
+// the first server, which is draining.
 func draining(t *testing.T) (a *asked, cookie, sorry string) {
 	t.Helper()
 	sorry = origin(t, "sorry").URL + "/off"
@@ -73,32 +74,32 @@ func TestAthenaDrainingMemberKeepsOnlyItsSessions(t *testing.T) {
 	a, cookie, sorry := draining(t)
 	for range 20 {
 		if got := a.good("/athena/balance?jobs"); got != "app02\n" {
-			t.Fatalf("%q was chosen for a program", got)
+			t.Fatalf("the query returned %q, want app02", got)
 		}
 		if server, _ := a.through(""); server != "o2" {
-			t.Fatalf("%q has answered somebody without a session", server)
+			t.Fatalf("%q served a request without a session, want o2", server)
 		}
 		if server, _ := a.through(cookie); server != "o1" {
-			t.Fatalf("%q has answered for the session", server)
+			t.Fatalf("%q served the session, want o1", server)
 		}
 	}
 	a.good("/athena/update/phys?g=jobs,h=*,state=drain")
 	code, body := a.ask("/athena/balance?jobs")
 	if code != http.StatusServiceUnavailable || !strings.HasSuffix(body, "\n"+sorry+"\n") {
-		t.Errorf("when all drain a program is answered by %d %q", code, body)
+		t.Errorf("with all members draining, the query returned %d %q, want 503 and the fallback", code, body)
 	}
 	for session, want := range map[string]string{"": "sorry", cookie: "o1"} {
 		if server, _ := a.through(session); server != want {
-			t.Errorf("when all drain %q has answered for the session %q, want %q", server, session, want)
+			t.Errorf("with all members draining, %q served the session %q, want %q", server, session, want)
 		}
 	}
 	a.good("/athena/update/phys?h=app01,health=down,why=fire")
 	if server, _ := a.through(cookie); server != "sorry" {
-		t.Errorf("%q has answered for the session of one that drains and is down", server)
+		t.Errorf("%q served the session of a member that is draining and down, want the fallback", server)
 	}
 	a.good("/athena/update/phys?h=app01,health=up,state=on")
 	if got := a.good("/athena/balance?jobs"); got != "app01\n" {
-		t.Errorf("%q was chosen when it was on again", got)
+		t.Errorf("after turning app01 on, the query returned %q, want app01", got)
 	}
 }
 
@@ -113,15 +114,15 @@ func TestAthenaDrainIsShownAndPersisted(t *testing.T) {
 	}
 	i := slices.IndexFunc(v.Rows, func(r status.Row) bool { return r.Name == "app01" })
 	if r := v.Rows[i]; r.State != status.Draining || r.Candidate || !r.Standing.Drain || r.Standing.Why != "update" {
-		t.Errorf("on the page it is %s, %+v", r.State, r.Standing)
+		t.Errorf("the status page shows %s, %+v, want draining because of an update", r.State, r.Standing)
 	}
 	code, body := a.ask("/athena/update/farm?h=jobs,state=drain")
 	if code != http.StatusBadRequest || !strings.Contains(body, "a farm cannot drain") {
-		t.Errorf("that a farm drains is answered by %d %q", code, body)
+		t.Errorf("draining a farm returned %d %q, want 400", code, body)
 	}
 	a.restart()
 	a.says(phys(format), "drain up in no update\n")
 	if !strings.Contains(a.logged(), "from=on to=drain") {
-		t.Errorf("it has logged:\n%s", a.logged())
+		t.Errorf("the log lacks the change to drain:\n%s", a.logged())
 	}
 }

@@ -20,21 +20,22 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// model is one of mod_athena's models on hosts of its own, with the files of contrib/examples/athena as they stand there.
+// model runs one of mod_athena's deployment models on lab hosts, using the unmodified files in
+// contrib/examples/athena.
 type model struct {
 	*lab.Lab
 	t        *testing.T
-	dir      string // with links to the examples, to the program, and with all that the agents write
-	programs string // PATH with the program in it
-	engine   string // URL of the interface
+	dir      string // links to the examples and the binary, and the agents' files
+	programs string // PATH that includes the binary
+	engine   string // URL of the Athena API
 	clients  map[*lab.Host]*http.Client
 }
 
-// The hosts of an example are those of a lab with that many.
+// The examples use the addresses of a lab with this number of hosts.
 func newModel(t *testing.T, hosts int, needs ...string) *model {
 	t.Helper()
 	lab.Need(t, append(needs, "root", "ip", "nft", "curl")...)
-	program := agenttest.BuildAgent(t) // before the lock: it may take a while
+	program := agenttest.BuildAgent(t) // build before taking the lock, since it can be slow
 	m := &model{
 		Lab: lab.New(t, hosts), t: t, dir: openDir(t), engine: "http://10.58.4.1:4446/athena", clients: map[*lab.Host]*http.Client{},
 	}
@@ -51,7 +52,7 @@ func newModel(t *testing.T, hosts int, needs ...string) *model {
 	return m
 }
 
-// openDir returns a directory that the users of web servers may read and write, too. That of t.TempDir is closed to them.
+// openDir returns a directory that the web servers' users can read and write, unlike t.TempDir.
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "backhand-model-")
@@ -65,7 +66,8 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-// example returns a file of contrib/examples/athena. Old and new are what is replaced in it.
+// example returns a file from contrib/examples/athena after applying the old, new replacement
+// pairs.
 func example(t *testing.T, name string, oldnew ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../contrib/examples/athena", name))
@@ -74,7 +76,7 @@ func example(t *testing.T, name string, oldnew ...string) string {
 	}
 	for i := 0; i < len(oldnew); i += 2 {
 		if !bytes.Contains(text, []byte(oldnew[i])) {
-			t.Fatalf("%s has no %q", name, oldnew[i])
+			t.Fatalf("%s does not contain %q", name, oldnew[i])
 		}
 	}
 	return strings.NewReplacer(oldnew...).Replace(string(text))
@@ -89,7 +91,7 @@ func (m *model) write(name, text string) string {
 	return path
 }
 
-// run has an example checked, and starts an agent with it. Where its state is kept is added.
+// run validates an example, adds a state directory to it and starts an agent with it.
 func (m *model) run(h *lab.Host, name string, oldnew ...string) *lab.Process {
 	m.t.Helper()
 	text := example(m.t, name, oldnew...) + fmt.Sprintf("\n[node]\nname = %q\nstate_dir = %q\n", h.Name, filepath.Join(m.dir, h.Name))
@@ -106,7 +108,7 @@ func (m *model) run(h *lab.Host, name string, oldnew ...string) *lab.Process {
 	return p
 }
 
-// script runs a line of a shell at a host. env are variables for it, NAME=value each.
+// script runs a shell command on a host. Each element of env has the form NAME=value.
 func (m *model) script(h *lab.Host, line string, env ...string) (out string, code int) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -121,7 +123,7 @@ func (m *model) script(h *lab.Host, line string, env ...string) (out string, cod
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-// good runs one that must end well.
+// good runs a shell command that must succeed.
 func (m *model) good(h *lab.Host, line string, env ...string) string {
 	m.t.Helper()
 	out, code := m.script(h, line, env...)
@@ -131,23 +133,24 @@ func (m *model) good(h *lab.Host, line string, env ...string) string {
 	return out
 }
 
-// ask asks the interface by curl, from a host, and returns what it says.
+// ask calls the Athena API with curl from a host and returns the response.
 func (m *model) ask(h *lab.Host, path string) string {
 	m.t.Helper()
 	return m.good(h, "curl -gsS --fail-with-body '"+m.engine+path+"'")
 }
 
-// arrow stands on the pages before what a command answers. Lines of that have semicolons between them.
+// arrow precedes a command's expected output in the examples' documentation. Semicolons separate
+// the lines of that output.
 const arrow = "# -> "
 
-// page runs the commands that a page of the examples tells to try, at a host. Each must end well, and those of which the page says
-// what they answer must answer that, within a few seconds.
+// page runs the commands from a documentation page of the examples on a host. Each must succeed
+// and, if the page shows its output, produce that output within a few seconds.
 func (m *model) page(h *lab.Host, name string) {
 	m.t.Helper()
 	_, rest, code := strings.Cut(example(m.t, name), "\n```sh\n")
 	lines, _, end := strings.Cut(rest, "```\n")
 	if !code || !end || !strings.Contains(lines, arrow) {
-		m.t.Fatalf("%s has no commands, or does not say what they answer", name)
+		m.t.Fatalf("%s has no commands or no expected output", name)
 	}
 	for line := range strings.Lines(lines) {
 		command, want, answers := strings.Cut(strings.TrimSuffix(line, "\n"), arrow)
@@ -165,14 +168,14 @@ func (m *model) page(h *lab.Host, name string) {
 	}
 }
 
-// reply is what a web server has answered.
+// reply is a web server's response.
 type reply struct {
 	status int
 	header http.Header
 	body   string
 }
 
-// fetch sends a request from a host. fields are names and values in turn; that of Host is the host that is asked for.
+// fetch sends a request from a host. fields are header name and value pairs, and may include Host.
 func (m *model) fetch(h *lab.Host, method, url string, fields ...string) (r reply) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), method, url, nil)
@@ -195,13 +198,14 @@ func (m *model) fetch(h *lab.Host, method, url string, fields ...string) (r repl
 	return reply{res.StatusCode, res.Header, string(body)}
 }
 
-// eventually waits until it holds: what is told reaches the choice a moment later.
+// eventually waits until the condition holds, because updates affect balancing after a short delay.
 func (m *model) eventually(holds func() error) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, holds)
 }
 
-// Two engines over HTTP alone, as model4-*.toml have them. Who pushes and who asks goes to the one that answers.
+// The two agents of model4-*.toml communicate only over HTTP. Clients send updates and queries to
+// whichever one responds.
 func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
 	m := newModel(t, 4)
 	primary, secondary, app01 := m.Host(1), m.Host(2), m.Host(3)
@@ -232,17 +236,18 @@ func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
 	m.eventually(func() error {
 		out, _ := m.script(primary, "sh job.sh jobs make-report 2>/dev/null", engines, "BACKHAND_RUN=echo")
 		if out != "app01 make-report\n" {
-			return fmt.Errorf("the job was %q", out)
+			return fmt.Errorf("the job printed %q, want app01 make-report", out)
 		}
 		return nil
 	})
 	m.good(app01, `curl -gsS 'http://10.58.4.2:4446/athena/update/phys?h=app02,state=on'`)
 
-	m.run(primary, "model4-primary.toml", oftener...)                   // with the state that it has kept, in which app02 is off
-	m.good(app01, "sh push.sh queue=2", engines, "BACKHAND_NAME=app02") // whose last push was to the primary before
+	m.run(primary, "model4-primary.toml", oftener...) // app02 is off in its saved state
+	// Its previous push went to the primary.
+	m.good(app01, "sh push.sh queue=2", engines, "BACKHAND_NAME=app02")
 	m.eventually(func() error {
 		if out := m.ask(app01, `/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"`); out != "app01 on in 5\napp02 on in 2\n" {
-			return fmt.Errorf("the primary is back, and has %q", out)
+			return fmt.Errorf("the restarted primary has the wrong state: %q", out)
 		}
 		return nil
 	})

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// A node's name is what it says of itself, and job.sh makes an argument of ssh of it.
+// A node chooses its own name, and job.sh passes that name to ssh as an argument.
 func TestAthenaJobRunsOnlyOnValidHostName(t *testing.T) {
 	lab.Need(t, "curl")
 	dir := t.TempDir()
@@ -31,16 +31,16 @@ func TestAthenaJobRunsOnlyOnValidHostName(t *testing.T) {
 		code         int
 		out          string
 	}{
-		{"a host", "app-01.example_com", 0, "<--><app-01.example_com><true><-v>"},
-		{"one that begins with a digit", "10.58.4.21", 0, "<--><10.58.4.21><true><-v>"},
-		{"an option of ssh", "-oProxyCommand=reboot", 75, ""},
-		{"an option of ssh without odd characters", "-v", 75, ""},
+		{"a host name", "app-01.example_com", 0, "<--><app-01.example_com><true><-v>"},
+		{"a leading digit", "10.58.4.21", 0, "<--><10.58.4.21><true><-v>"},
+		{"an ssh option", "-oProxyCommand=reboot", 75, ""},
+		{"an ssh option without special characters", "-v", 75, ""},
 		{"a user", "root@app01", 75, ""},
 		{"two words", "app01 app02", 75, ""},
 		{"two lines", "app01\napp02", 75, ""},
 		{"a command", "$(reboot)", 75, ""},
 		{"a pattern", "*", 75, ""},
-		{"a report of another", "app01,done=app02", 75, ""},
+		{"a name that injects a done parameter", "app01,done=app02", 75, ""},
 		{"nothing", "", 75, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

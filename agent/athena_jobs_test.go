@@ -11,11 +11,11 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// jobs is model 3: programs that ask.
+// jobs is model 3, in which programs query the Athena API.
 type jobs struct {
 	*model
 	starter *lab.Host // where jobs are started
-	runner  string    // in place of ssh
+	runner  string    // replaces ssh
 }
 
 func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
@@ -23,16 +23,16 @@ func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
 	m.starter = m.Host(5)
 	p := m.run(m.Host(1), "model3.toml")
 	m.runner = "BACKHAND_RUN=sh " + m.write("runner.sh", m.runnerScript())
-	t.Run("a job runs at the least busy member, and counts while it does", m.one)
-	t.Run("a farm has a chain of its own, and may have nobody for a job", m.render)
-	t.Run("the commands of the page", func(*testing.T) { m.page(m.Host(1), "model3.md") })
-	t.Run("a thousand that ask at once are spread", m.thousand)
-	t.Run("mistakes, and engines that do not answer", m.mistakes)
+	t.Run("a job runs on the least busy member and is counted while it runs", m.one)
+	t.Run("a farm has its own chain and may have no eligible member", m.render)
+	t.Run("the documented commands", func(*testing.T) { m.page(m.Host(1), "model3.md") })
+	t.Run("a thousand concurrent queries are spread", m.thousand)
+	t.Run("errors and unresponsive agents", m.mistakes)
 	p.Stop(t)
 	t.Run("the scripts send tokens", m.tokens)
 }
 
-// runnerScript enters the hosts as ssh would.
+// runnerScript runs a command on a lab host in place of ssh.
 func (m *jobs) runnerScript() string {
 	var b strings.Builder
 	b.WriteString("host=$1; shift\ncase $host in\n")
@@ -43,13 +43,13 @@ func (m *jobs) runnerScript() string {
 	return b.String()
 }
 
-// push has a member tell of itself by push.sh.
+// push reports a member's statistics with push.sh.
 func (m *jobs) push(i int, stats string) {
 	m.t.Helper()
 	m.good(m.Host(1+i), "sh push.sh "+stats, fmt.Sprintf("BACKHAND_NAME=app0%d", i))
 }
 
-// chosen waits until that is the answer, whatever was asked before.
+// chosen waits until the query returns the given member, regardless of earlier queries.
 func (m *jobs) chosen(farm, want string) {
 	m.t.Helper()
 	m.eventually(func() error {
@@ -65,9 +65,9 @@ func (m *jobs) one(t *testing.T) {
 	m.push(1, "queue=7")
 	m.push(2, "queue=2")
 	m.push(3, "queue=9")
-	m.eventually(func() error { // until the last push counts, app02 may be first by chance
+	m.eventually(func() error { // until the last push applies, app02 may be first by chance
 		if out, _ := m.script(m.starter, "curl -gsS '"+m.engine+"/balance?jobs,explain'"); !strings.Contains(out, `stat("queue") 9`) {
-			return fmt.Errorf("the engine says:\n%s", out)
+			return fmt.Errorf("the explanation lacks the queue statistic:\n%s", out)
 		}
 		return nil
 	})
@@ -76,16 +76,16 @@ func (m *jobs) one(t *testing.T) {
 	job := `ip -4 -o addr show dev eth0; ` + strings.ReplaceAll(underWay, `"`, `\"`)
 	out := m.good(m.starter, `sh job.sh jobs sh -c "`+job+`"`, m.runner)
 	if !strings.Contains(out, "inet 10.58.4.3/24") {
-		t.Errorf("the job was not at app02, 10.58.4.3:\n%s", out)
+		t.Errorf("the job did not run on app02, 10.58.4.3:\n%s", out)
 	}
 	if !strings.Contains(out, "app01 0\napp02 1\napp03 0\n") {
-		t.Errorf("while it ran, under way were:\n%s", out)
+		t.Errorf("wrong outstanding counts during the job:\n%s", out)
 	}
 	if out := m.good(m.starter, underWay); out != nothing {
-		t.Errorf("when it had ended, under way were:\n%s", out)
+		t.Errorf("wrong outstanding counts after the job:\n%s", out)
 	}
 	if _, code := m.script(m.starter, "sh job.sh jobs sh -c 'exit 7'", m.runner); code != 7 {
-		t.Errorf("a job that ends with 7 ends with %d", code)
+		t.Errorf("job.sh exited with %d, want the job's exit code 7", code)
 	}
 }
 
@@ -95,19 +95,19 @@ func (m *jobs) render(t *testing.T) {
 	m.chosen("render", "error:")
 	out, code := m.script(m.starter, "sh job.sh render true", m.runner)
 	if code != 75 || !strings.Contains(out, `job.sh: `+m.engine+`: error: no member of farm "render" is eligible`) {
-		t.Errorf("with nobody left, job.sh ends with %d:\n%s", code, out)
+		t.Errorf("with no eligible member, job.sh exited with %d, want 75:\n%s", code, out)
 	}
 	m.push(3, "gpu=0.2")
 	m.chosen("render", "app03\n")
 	out = m.good(m.starter, "sh job.sh render ip -4 -o addr show dev eth0", m.runner)
 	if !strings.Contains(out, "inet 10.58.4.4/24") {
-		t.Errorf("the job was not at app03, 10.58.4.4:\n%s", out)
+		t.Errorf("the job did not run on app03, 10.58.4.4:\n%s", out)
 	}
 	m.push(2, "gpu=0.1")
 	m.chosen("render", "app02\n")
 	out = m.good(m.starter, "curl -gsS '"+m.engine+"/balance?render;render;render'")
 	if !strings.HasPrefix(out, "app02\napp03\nerror: no member of farm \"render\" is eligible") {
-		t.Errorf("three that ask at once for one of two cards get:\n%s", out)
+		t.Errorf("three concurrent queries for two cards: want app02, app03 and an error, got:\n%s", out)
 	}
 }
 
@@ -125,17 +125,18 @@ func (m *jobs) thousand(t *testing.T) {
 			all += n
 		}
 		if all != 1000 {
-			t.Fatalf("a thousand questions have %d answers: %v", all, by)
+			t.Fatalf("got %d responses, want 1000: %v", all, by)
 		}
 		return by
 	}
 	for i := 1; i <= 3; i++ {
-		m.push(i, fmt.Sprintf("queue=%d", 3*i)) // the shortest is not the shortest for long
+		// The shortest queue does not stay the shortest for long.
+		m.push(i, fmt.Sprintf("queue=%d", 3*i))
 	}
 	m.eventually(func() error {
 		by := ask()
 		if by["app01"] < 300 || by["app02"] < 300 || by["app03"] < 300 || len(by) != 3 {
-			return fmt.Errorf("of three that are nearly alike each got %v", by)
+			return fmt.Errorf("three similar members got %v, want at least 300 each", by)
 		}
 		return nil
 	})
@@ -143,7 +144,7 @@ func (m *jobs) thousand(t *testing.T) {
 	m.eventually(func() error {
 		by := ask()
 		if by["app01"] < 450 || by["app03"] < 450 || len(by) != 2 {
-			return fmt.Errorf("with app02 busy each got %v", by)
+			return fmt.Errorf("with app02 busy, got %v, want at least 450 each for app01 and app03", by)
 		}
 		return nil
 	})

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// mirrorTo is a [[mirror]] to an agent of this test.
+// mirrorTo returns a [[mirror]] table that targets an agent of this test.
 func mirrorTo(a *asked) string {
 	return fmt.Sprintf("[[mirror]]\nto = %q\nevery = \"500ms\"\n", a.engine+"/athena")
 }
@@ -31,10 +31,10 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 
 	main.logs("status 403: mirroring is not enabled")
 	if got := standby.good(phys(`f="%h %o %l\n"`)); got != "app01 on -\napp02 on -\n" {
-		t.Errorf("although it is not enabled, it knows %q", got)
+		t.Errorf("the standby accepted updates although mirroring is not enabled: %q", got)
 	}
 	if !strings.Contains(strings.Join(main.View().Warnings, "\n"), "cannot send updates to mirror target "+standby.engine+"/athena: status 403") {
-		t.Errorf("the page warns of %q", main.View().Warnings)
+		t.Errorf("got warnings %q, want one about status 403 from the mirror target", main.View().Warnings)
 	}
 
 	standby.rewrite("mirror = true\n" + farms)
@@ -44,10 +44,10 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	main.good("/athena/update/farm?h=jobs,u=up")
 	standby.says(phys(`f="%h %o %l\n"`), "app01 on 1\napp02 on 2.5\n")
 	main.logs("mirroring works again")
-	main.eventually(func() error { // who asks first may ask before the last turn is over
+	main.eventually(func() error { // the first query may arrive before the last round has finished
 		if got := main.good("/athena/status/engine?f=%M"); !strings.Contains(got, standby.engine+"/athena was updated ") ||
 			!strings.Contains(got, "with 0 differences") {
-			return fmt.Errorf("the engine says %q", got)
+			return fmt.Errorf("got %q, want 0 differences", got)
 		}
 		return nil
 	})
@@ -62,12 +62,12 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	}
 }
 
-// logs waits until the agent has logged a text.
+// logs waits until the agent has logged the text.
 func (a *asked) logs(text string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		if !strings.Contains(a.logged(), text) {
-			return fmt.Errorf("it has not logged %q", text)
+			return fmt.Errorf("the log does not contain %q", text)
 		}
 		return nil
 	})
@@ -86,13 +86,13 @@ func TestAthenaMirrorNamesDifferencesAndAppliesTheRest(t *testing.T) {
 	done, err := main.client().MirrorNow(t.Context())
 	if err != nil || len(done) != 1 || done[0].Farms != 2 || done[0].Physicals != 3 || done[0].Listed != 2 || done[0].Error != "" ||
 		len(done[0].Differences) != 5 {
-		t.Errorf("by hand: %+v, %v", done, err)
+		t.Errorf("manual mirroring returned %+v, %v", done, err)
 	}
 	main.rewrite(physes("jobs", "", "app01", "app02") + mirrorTo(standby))
 	main.logs("now lists all of this agent's farms and physicals")
 }
 
-// A reload ends mirrors that the file has not got any more, and begins others.
+// A reload stops removed mirrors and starts new ones.
 func TestMirrorsFollowReloads(t *testing.T) {
 	t.Parallel()
 	farms := physes("jobs", "", "app01")
@@ -104,19 +104,19 @@ func TestMirrorsFollowReloads(t *testing.T) {
 	main.good("/athena/update/phys?h=app01,load1=2")
 	two.says(phys("f=%l"), "2\n")
 	if got := one.good(phys("f=%l")); got != "1\n" {
-		t.Errorf("the one before was told %q", got)
+		t.Errorf("the removed target has %q, want 1", got)
 	}
 	main.rewrite(farms)
 	if n := len(main.mirrors.Summaries(time.Now())); n != 0 {
-		t.Errorf("%d are left", n)
+		t.Errorf("%d mirrors remain, want 0", n)
 	}
 	main.good("/athena/update/phys?h=app01,load1=3")
 	done, err := main.client().MirrorNow(t.Context(), one.engine+"/athena", "http://"+freePort(t))
 	if err != nil || len(done) != 2 || done[0].Error != "" || !strings.Contains(done[1].Error, "connection refused") {
-		t.Errorf("by hand: %+v, %v", done, err)
+		t.Errorf("manual mirroring returned %+v, %v", done, err)
 	}
 	if got := one.good(phys("f=%l")); got != "3\n" {
-		t.Errorf("by hand it was told %q", got)
+		t.Errorf("after manual mirroring, the target has %q, want 3", got)
 	}
 	for what, urls := range map[string][]string{
 		"no [[mirror]]": nil, "neither http:// nor": {"ftp://x/"}, "too many": make([]string, maxManualMirrors+1),
@@ -127,7 +127,7 @@ func TestMirrorsFollowReloads(t *testing.T) {
 	}
 }
 
-// The other engine may stand behind a proxy that speaks TLS, and want a token.
+// The mirror target may be behind a TLS proxy and require a token.
 func TestAthenaMirrorGoesOverTLSWithAToken(t *testing.T) {
 	t.Parallel()
 	dir, farms := t.TempDir(), physes("jobs", "", "app01")
@@ -158,7 +158,7 @@ func TestAthenaMirrorGoesOverTLSWithAToken(t *testing.T) {
 	standby.says(phys(standing), "app01 off up in\n")
 }
 
-// Engines may mirror to each other, and need not serve anything to do so.
+// Agents can mirror to each other without serving any requests.
 func TestEnginesMirrorToEachOther(t *testing.T) {
 	t.Parallel()
 	farms := physes("jobs", "", "app01", "app02")
@@ -177,7 +177,7 @@ func TestEnginesMirrorToEachOther(t *testing.T) {
 	}
 }
 
-// A mirror without [athena] is one, too: a front that nobody asks still knows states of the cluster.
+// A load balancer without [athena] still knows the cluster's states, so it can mirror them.
 func TestMirrorWithoutAthena(t *testing.T) {
 	t.Parallel()
 	farms := physes("jobs", "", "app01")
@@ -189,6 +189,6 @@ func TestMirrorWithoutAthena(t *testing.T) {
 	}
 	standby.says(phys(`f="%h %o %r"`), "app01 off disks\n")
 	if status, _, _ := get(standby.engine + "/athena/mirror/phys"); status != http.StatusMethodNotAllowed {
-		t.Errorf("a GET is answered by %d", status)
+		t.Errorf("GET returned %d, want 405", status)
 	}
 }

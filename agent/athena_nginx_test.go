@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// seenPHP says who the client is, to PHP and in all fields.
+// seenPHP prints the client address that PHP sees, and all request headers.
 const seenPHP = `<?php
 header("Content-Type: text/plain");
 echo $_SERVER["REMOTE_ADDR"], "\n";
@@ -25,7 +25,7 @@ foreach (getallheaders() as $name => $value) {
 }
 `
 
-// lie is what a client says of itself, in every field that somebody may read.
+// lie is the spoofed address that a client sends in every header that a server might read.
 const lie = "203.0.113.66"
 
 func lies(forwarded string) []string {
@@ -35,7 +35,7 @@ func lies(forwarded string) []string {
 	}
 }
 
-// behind is model 2: the balancer behind another proxy.
+// behind is model 2, in which the load balancer is behind another proxy.
 type behind struct {
 	*model
 	balancer, outer, visitor *lab.Host
@@ -52,18 +52,18 @@ func TestAthenaModelTwoOriginSeesUnspoofedClient(t *testing.T) {
 			Pages: map[string]string{"index.php": seenPHP, "client.php": example(t, "model2-client.php")},
 		})
 	}
-	t.Run("nginx says it in X-Forwarded-For", func(t *testing.T) {
+	t.Run("nginx sends it in X-Forwarded-For", func(t *testing.T) {
 		p := m.startNginx(t)
 		m.honest(t, "http://10.58.4.2/")
 		m.page(m.visitor, "model2.md")
 		p.Stop(t)
 	})
-	t.Run("HAProxy says it by the PROXY protocol", func(t *testing.T) {
+	t.Run("HAProxy sends it with the PROXY protocol", func(t *testing.T) {
 		m.startHAProxy(t)
 		m.honest(t, "http://10.58.4.2/")
 		m.page(m.visitor, "model2.md")
 	})
-	t.Run("who goes round the proxy is not believed", func(t *testing.T) {
+	t.Run("a client that bypasses the proxy is not trusted", func(t *testing.T) {
 		m.honest(t, "http://10.58.4.1/")
 		m.honest(t, "http://10.58.4.1:81/")
 		m.refused(t, fmt.Sprintf("PROXY TCP4 %s 10.58.4.1 1234 81\r\n", lie))
@@ -101,7 +101,7 @@ func (m *behind) startHAProxy(t *testing.T) {
 	m.answers(t)
 }
 
-// answers waits until the proxy in front does.
+// answers waits until the outer proxy responds.
 func (m *behind) answers(t *testing.T) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -113,15 +113,16 @@ func (m *behind) answers(t *testing.T) {
 	})
 }
 
-// honest asks, with and without lies, and looks at all that the page sees.
+// honest sends requests with and without spoofed headers and checks everything that the page sees.
 func (m *behind) honest(t *testing.T, url string) {
 	t.Helper()
 	client := m.visitor.Addr.String()
-	for _, fields := range [][]string{nil, lies(lie), lies(client)} { // who mixes them with the truth is believed more easily
+	// Mixing in the real address makes spoofing more plausible.
+	for _, fields := range [][]string{nil, lies(lie), lies(client)} {
 		r := m.fetch(m.visitor, http.MethodGet, url, append([]string{"Host", "www.example.com"}, fields...)...)
 		seen, rest, _ := strings.Cut(r.body, "\n")
 		if r.status != http.StatusOK || seen != client {
-			t.Errorf("%s is answered by %d; the page sees the client %q, want %s", url, r.status, seen, client)
+			t.Errorf("%s returned %d; the page sees the client %q, want %s", url, r.status, seen, client)
 		}
 		clientIP := 0
 		for line := range strings.Lines(rest) {
@@ -129,7 +130,7 @@ func (m *behind) honest(t *testing.T, url string) {
 			switch {
 			case name == "client-ip" && value == client:
 				clientIP++
-			case strings.Contains(value, lie), name == "x-forwarded-for": // Apache has taken it away, all of it
+			case strings.Contains(value, lie), name == "x-forwarded-for": // Apache has removed the whole header
 				t.Errorf("%s: the page sees %s: %s", url, name, value)
 			case name == "x-forwarded-proto" && value != "http", name == "host" && value != "www.example.com":
 				t.Errorf("%s: the page sees %s: %s", url, name, value)
@@ -141,7 +142,7 @@ func (m *behind) honest(t *testing.T, url string) {
 	}
 }
 
-// refused sends a request behind something, to the listener of the PROXY protocol, and wants no page for it.
+// refused sends a prefix and a request to the PROXY protocol listener, and expects no page.
 func (m *behind) refused(t *testing.T, before string) {
 	t.Helper()
 	conn, err := m.visitor.Dial(t.Context(), "tcp", "10.58.4.1:81")
@@ -155,11 +156,11 @@ func (m *behind) refused(t *testing.T, before string) {
 	}
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return // it has closed the connection
+		return // the agent closed the connection
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusBadRequest {
 		body, _ := io.ReadAll(res.Body)
-		t.Errorf("%q of a stranger is answered by %s:\n%s", before, res.Status, body)
+		t.Errorf("%q from an untrusted client returned %s:\n%s", before, res.Status, body)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"backhand/agent/internal/listeners"
 )
 
-// allToOne hands on all that a front is asked for.
+// allToOne configures a load balancer that proxies every request.
 const allToOne = `[[farm]]
 name = "web"
 member = [ { name = "app01", url = %q } ]
@@ -20,8 +20,9 @@ path = "/"
 farm = "web"
 `
 
-// A front that hands on all, and an origin that remembers what it was asked for: nothing that is asked of the engine, as
-// nonsensical as may be, gets there. Nor does what is asked beside its path: its listener is the engine's alone.
+// The load balancer proxies every request, and the origin records what it receives. No request to
+// the Athena API's listener may reach the origin, however invalid it is and even if it is outside
+// the API's path.
 func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -41,57 +42,58 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 	}{
 		{"a query", "GET /ath/balance?web", 200},
 		{"the path alone", "GET /ath", 404},
-		{"and with a slash", "GET /ath/", 404},
-		{"nonsense below it", "GET /ath/nonsense?x=y", 404},
-		{"a part that there is not", "GET /ath/update/engine?h=web", 404},
-		{"a file of another's", "GET /ath/../etc/passwd", 404},
-		{"a path that is escaped", "GET /%61th/balance?web", 200},
-		{"a method that nobody knows", "BREW /ath/balance?web", 405},
-		{"a method for files", "PUT /ath/update/phys", 405},
-		{"the default path, where the file has another", "GET /athena/balance?web", 404},
-		{"a page of the front's", "GET /index.html", 404},
-		{"a URL of another host, as proxies are asked", "GET http://" + front + "/ath/balance?web", 200},
+		{"the path with a trailing slash", "GET /ath/", 404},
+		{"nonsense below the path", "GET /ath/nonsense?x=y", 404},
+		{"an unknown endpoint", "GET /ath/update/engine?h=web", 404},
+		{"an unrelated file", "GET /ath/../etc/passwd", 404},
+		{"an escaped path", "GET /%61th/balance?web", 200},
+		{"an unknown method", "BREW /ath/balance?web", 405},
+		{"a WebDAV method", "PUT /ath/update/phys", 405},
+		{"the default path when another is configured", "GET /athena/balance?web", 404},
+		{"a page of the load balancer", "GET /index.html", 404},
+		{"an absolute URL of another host", "GET http://" + front + "/ath/balance?web", 200},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			res, body, err := talk(t, dial(t, "tcp", engine), row.line+" HTTP/1.1\r\nHost: "+front+"\r\nConnection: close\r\n\r\n")
 			if err != nil || res.StatusCode != row.status {
-				t.Fatalf("%s is answered by %v, %q, %v; want %d", row.line, res, body, err, row.status)
+				t.Fatalf("%s returned %v, %q, %v; want %d", row.line, res, body, err, row.status)
 			}
 		})
 	}
 	mu.Lock()
 	defer mu.Unlock()
 	if len(served) > 0 {
-		t.Errorf("the origin was asked for %q", served)
+		t.Errorf("the origin received %q, want no requests", served)
 	}
 }
 
-// What the test above relies on: that the front does hand on what it is asked for, and that path, too, which is nothing of its own.
+// The test above relies on this: on its other listeners the load balancer does proxy every request,
+// including those for the API's path.
 func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
 	a := startAsked(t, fmt.Sprintf(allToOne, o.URL))
 	for _, path := range []string{"/index.html", "/athena/update/farm?h=web,o=off"} {
 		if status, body := a.get(path); status != http.StatusOK || !strings.HasPrefix(body, "o1 ") {
-			t.Errorf("%s is answered by %d %q, want the origin", path, status, body)
+			t.Errorf("%s returned %d %q, want the origin's response", path, status, body)
 		}
 	}
 	if got := a.good(farmsSay(`h=web,f="%o"`)); got != "on\n" {
-		t.Errorf("the farm is %q", got)
+		t.Errorf("the farm is %q, want on", got)
 	}
 }
 
-// mod_athena's default, AthEngine Off, made farms inert with the engine's path. Here routes lead to them without [athena], too: that
-// is a difference that we mean.
-func TestAthena01RoutesLeadToFarmsWithoutIt(t *testing.T) {
+// With mod_athena's default, AthEngine Off, farms were disabled along with the API. In backhand,
+// routes to them work without [athena]. The difference is intentional.
+func TestAthena01RoutesWorkWithoutAthenaTable(t *testing.T) {
 	t.Parallel()
 	app := moved(t, "app")
 	f := start(t, fmt.Sprintf("{head}\n[[farm]]\nname = \"farm_one\"\nmember = [ { name = \"app01\", url = %q } ]\n"+
 		"[[route]]\npath = \"/reports/\"\nto = \"http://farm_one/app/\"\n", app.URL), Options{})
 	if len(f.ports.ForTable(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
-		t.Error("something answers programs")
+		t.Error("the Athena API is enabled")
 	}
 	if status, body := f.get("/reports/next"); status != http.StatusOK || body != "app /app/next" {
-		t.Errorf("answered by %d %q, want the farm's member", status, body)
+		t.Errorf("got %d %q, want a response from the farm's member", status, body)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// reports is model 1: Apaches with PHP that take orders for reports, and an archive.
+// reports is model 1: Apache servers with PHP that accept orders for reports, and an archive.
 type reports struct {
 	*model
 	balancer, app01, app02, archive, visitor *lab.Host
@@ -32,20 +32,20 @@ func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
 		Addr:  netip.AddrPortFrom(m.archive.Addr, 8080),
 		Pages: map[string]string{"app/reports/index.html": "old01: finished reports\n", "sorry.html": "sorry\n"},
 	})
-	t.Run("equals take turns", m.turns)
-	t.Run("who has more waiting gets less", m.follows)
-	t.Run("what servers say of their URLs is mapped back", m.mapsBack)
-	t.Run("the outside has no part of the interface, and who may only look does not tell", m.outside)
-	t.Run("what is off goes to another farm, what is down to a complete URL", m.forwards)
-	t.Run("the commands of the page", func(t *testing.T) {
+	t.Run("equal members take turns", m.turns)
+	t.Run("a member with a longer queue gets fewer requests", m.follows)
+	t.Run("URLs in responses are rewritten", m.mapsBack)
+	t.Run("external clients cannot reach the API, and read-only clients cannot update", m.outside)
+	t.Run("off falls back to another farm, down to an absolute URL", m.forwards)
+	t.Run("the documented commands", func(t *testing.T) {
 		// Pages push in the background, so a delayed push can overwrite a newer one. A server that
-		// then looks busy gets no request, and does not correct that by itself.
+		// then looks busy gets no requests, and so never corrects the value.
 		m.eventually(func() error {
 			m.order(m.app01, "app01", 0)
 			m.order(m.app02, "app02", 3)
 			for range 10 {
 				if got := m.who(); got != "app01" {
-					return fmt.Errorf("answered by %q, want app01", got)
+					return fmt.Errorf("served by %q, want app01", got)
 				}
 			}
 			return nil
@@ -54,14 +54,14 @@ func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
 	})
 }
 
-// startApp starts an Apache as the example has it, and the timer of push.sh.
+// startApp starts Apache with the example's configuration, and the timer that runs push.sh.
 func (m *reports) startApp(h *lab.Host, name string) {
 	m.t.Helper()
 	spool := m.spool(name)
 	if err := os.Mkdir(spool, 0o777); err != nil {
 		m.t.Fatal(err)
 	}
-	if err := os.Chmod(spool, 0o777); err != nil { // whatever umask says
+	if err := os.Chmod(spool, 0o777); err != nil { // override the umask
 		m.t.Fatal(err)
 	}
 	page := map[string]string{
@@ -71,14 +71,15 @@ func (m *reports) startApp(h *lab.Host, name string) {
 		Addr: netip.AddrPortFrom(h.Addr, 8080), Pages: page,
 		Config: example(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool),
 	})
-	m.good(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name) // from now on only pages tell how many wait
+	// From now on only pages report the queue length.
+	m.good(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)
 	timer := "cd %s; while :; do BACKHAND_NAME=%s sh push.sh; sleep 1 >/dev/null 2>&1; done"
 	h.Start(m.t, "sh", "-c", fmt.Sprintf(timer, m.dir, name))
 }
 
 func (m *reports) spool(name string) string { return filepath.Join(m.dir, "spool-"+name) }
 
-// order has just that many orders in a server's spool, and one of its own pages tell.
+// order sets the number of orders in a server's spool and makes one of its pages push that number.
 func (m *reports) order(h *lab.Host, name string, n int) {
 	m.t.Helper()
 	before, err := filepath.Glob(filepath.Join(m.spool(name), "*"))
@@ -95,24 +96,24 @@ func (m *reports) order(h *lab.Host, name string, n int) {
 	}
 	want := fmt.Sprintf("%s: %d waiting\n", name, n)
 	if r := m.fetch(m.visitor, http.MethodGet, "http://"+h.Addr.String()+":8080/app/reports/"); r.body != want {
-		m.t.Fatalf("the page of %s says %q, want %q", name, r.body, want)
+		m.t.Fatalf("the page of %s returned %q, want %q", name, r.body, want)
 	}
 }
 
-// who asks the balancer for the page, and returns who answered.
+// who requests the page through the load balancer and returns the server that responded.
 func (m *reports) who() string {
 	m.t.Helper()
 	name, _, _ := strings.Cut(m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports/").body, ":")
 	return name
 }
 
-// always waits until ten answers in a row come from the same.
+// always waits until the same server responds ten times in a row.
 func (m *reports) always(want string) {
 	m.t.Helper()
 	m.eventually(func() error {
 		for range 10 {
 			if got := m.who(); got != want {
-				return fmt.Errorf("answered by %q, want %s", got, want)
+				return fmt.Errorf("served by %q, want %s", got, want)
 			}
 		}
 		return nil
@@ -123,7 +124,7 @@ func (m *reports) turns(*testing.T) {
 	seen := map[string]bool{}
 	m.eventually(func() error {
 		if seen[m.who()] = true; !seen["app01"] || !seen["app02"] || len(seen) != 2 {
-			return fmt.Errorf("answered by %v", seen)
+			return fmt.Errorf("served by %v, want app01 and app02", seen)
 		}
 		return nil
 	})
@@ -141,15 +142,15 @@ func (m *reports) mapsBack(t *testing.T) {
 	location, cookie := r.header.Get("Location"), r.header.Get("Set-Cookie")
 	_, order, _ := strings.Cut(location, "http://www.example.com/reports/?order=")
 	if r.status != http.StatusSeeOther || len(order) != 16 {
-		t.Errorf("an order is answered by %d, Location %q", r.status, location)
+		t.Errorf("an order returned %d with Location %q, want 303 to the order", r.status, location)
 	}
 	if !strings.HasPrefix(cookie, "order="+order+";") || !strings.Contains(cookie, "path=/reports/;") {
-		t.Errorf("with the cookie %q", cookie)
+		t.Errorf("got cookie %q, want the order with path=/reports/", cookie)
 	}
-	// Apache's own redirect, to the name that its file gives it.
+	// Apache itself redirects, to the server name in its configuration.
 	r = m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports", "Host", "www.example.com")
 	if r.status != http.StatusMovedPermanently || r.header.Get("Location") != "http://www.example.com/reports/" {
-		t.Errorf("without the slash at its end the path is answered by %d, Location %q", r.status, r.header.Get("Location"))
+		t.Errorf("the path without a trailing slash returned %d with Location %q, want 301 to the public URL", r.status, r.header.Get("Location"))
 	}
 }
 
@@ -157,14 +158,14 @@ func (m *reports) outside(t *testing.T) {
 	const update = "/update/farm?h=farm_one,state=off"
 	r := m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/athena"+update)
 	if r.status != http.StatusNotFound {
-		t.Errorf("an update from outside is answered by %d %q", r.status, r.body)
+		t.Errorf("an external update returned %d %q, want 404", r.status, r.body)
 	}
 	r = m.fetch(m.visitor, http.MethodGet, m.engine+update)
 	if r.status != http.StatusForbidden {
-		t.Errorf("an update by one who may only look is answered by %d %q", r.status, r.body)
+		t.Errorf("an update from a read-only client returned %d %q, want 403", r.status, r.body)
 	}
 	if got := m.ask(m.visitor, `/status/farm?Eh=farm_one,f="%{state}%20%{fit}"`); got != "on 2\n" {
-		t.Errorf("the farm is %q", got)
+		t.Errorf("the farm is %q, want on 2", got)
 	}
 }
 
@@ -173,7 +174,7 @@ func (m *reports) forwards(*testing.T) {
 	for _, step := range []struct{ told, answers string }{
 		{"farm?h=farm_one,state=off", "old01"},
 		{"farm?h=farm_one,state=on,health=down", "sorry\n"},
-		{"farm?h=farm_one,health=up", "app01"}, // which has less waiting
+		{"farm?h=farm_one,health=up", "app01"}, // it has the shorter queue
 		{"phys?h=app01,h=app02,state=off", "old01"},
 		{"phys?h=app01,h=app02,state=on,health=down", "sorry\n"},
 		{"phys?h=app02,health=up", "app02"},
@@ -186,7 +187,7 @@ func (m *reports) forwards(*testing.T) {
 	m.eventually(func() error {
 		r := m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports/a/b?c=d")
 		if r.status != http.StatusServiceUnavailable || r.body != "sorry\n" {
-			return errors.New("of a farm that is down any page is answered by " + r.body)
+			return errors.New("with the farm down, the request was served by " + r.body)
 		}
 		return nil
 	})

@@ -18,13 +18,13 @@ func TestAthenaReload(t *testing.T) {
 	a.good("/athena/update/phys?h=app01,o=off,load1=2")
 	first := a.engine
 
-	t.Run("what remains keeps its states and statistics, what is new begins anew", func(t *testing.T) {
+	t.Run("remaining members keep states and statistics, and new ones start fresh", func(t *testing.T) {
 		a.rewrite(physes("jobs", "", "app01", "app03") + physes("more", "", "app01"))
 		if got := a.good(phys(`f="%g %h %o %l\n"`)); got != "jobs app01 off 2\njobs app03 on -\nmore app01 off 2\n" {
 			t.Errorf("got %q", got)
 		}
 		if status, _ := a.ask("/athena/balance?more"); status != http.StatusServiceUnavailable {
-			t.Errorf("a farm whose only member is off answers %d", status)
+			t.Errorf("a farm whose only member is off returned %d, want 503", status)
 		}
 	})
 	t.Run("another address", func(t *testing.T) {
@@ -35,12 +35,12 @@ func TestAthenaReload(t *testing.T) {
 		}
 		a.eventually(func() error {
 			if _, _, err := get(first + "/athena/balance?jobs"); err == nil {
-				return fmt.Errorf("the address before still answers")
+				return fmt.Errorf("the old address still responds")
 			}
 			return nil
 		})
 	})
-	t.Run("all addresses in place of one, with the same port, and back", func(t *testing.T) {
+	t.Run("from one address to all addresses on the same port, and back", func(t *testing.T) {
 		_, p, _ := strings.Cut(strings.TrimPrefix(a.engine, "http://"), ":")
 		for _, addr := range []string{":" + p, "127.0.0.1:" + p} {
 			if err := a.reload(withEngine(addr, jobs)); err != nil {
@@ -51,7 +51,7 @@ func TestAthenaReload(t *testing.T) {
 			}
 		}
 	})
-	t.Run("a port that is taken changes nothing", func(t *testing.T) {
+	t.Run("a port in use changes nothing", func(t *testing.T) {
 		taken := listenOn(t, "tcp", "127.0.0.1:0")
 		err := a.reload(withEngine(taken.Addr().String(), physes("jobs", "", "app09")))
 		if err == nil || !strings.Contains(err.Error(), "athena: listen "+taken.Addr().String()+": the port is in use") {
@@ -61,31 +61,31 @@ func TestAthenaReload(t *testing.T) {
 			t.Errorf("chose %q", got)
 		}
 	})
-	t.Run("who may ask", func(t *testing.T) {
+	t.Run("allowed networks", func(t *testing.T) {
 		a.rewrite("allow_update = [\"10.0.0.0/8\"]\n" + jobs)
 		if status, _ := a.ask("/athena/update/phys?h=app01,o=on"); status != http.StatusForbidden {
-			t.Errorf("an update is answered by %d", status)
+			t.Errorf("an update returned %d, want 403", status)
 		}
 		a.good("/athena/status/phys?h=app01")
 	})
-	t.Run("without [athena] nobody answers", func(t *testing.T) {
+	t.Run("removing [athena] disables the API", func(t *testing.T) {
 		if err := a.reload("{head}\n" + jobs); err != nil {
 			t.Fatal(err)
 		}
 		a.eventually(func() error {
 			if _, _, err := get(a.engine + "/athena/balance?jobs"); err == nil {
-				return fmt.Errorf("it still answers")
+				return fmt.Errorf("the API still responds")
 			}
 			return nil
 		})
 		a.rewrite(jobs)
 		if got := a.good(phys("h=app01," + standing)); got != "app01 off up in\n" {
-			t.Errorf("and afterwards app01 is %q", got)
+			t.Errorf("afterwards app01 is %q, want off up in", got)
 		}
 	})
 }
 
-// Updates that come while the file is replaced again and again are taken, and nobody is chosen who is off.
+// Updates are applied during repeated reloads, and a member that is off is never chosen.
 func TestAthenaReloadDuringUpdates(t *testing.T) {
 	lab.Long(t)
 	both := []string{physes("jobs", "", "app01", "app02", "here"), physes("jobs", "", "app02", "gone", "here") + physes("more", "", "app02")}
@@ -103,11 +103,11 @@ func TestAthenaReloadDuringUpdates(t *testing.T) {
 				}
 				path := fmt.Sprintf("/athena/update/phys?h=here,s%d=%d;h=app02,load1=1", i, n)
 				if status, body, err := get(a.engine + path); err != nil || status != 200 {
-					t.Errorf("an update of those that stay: %d %q, %v", status, body, err)
+					t.Errorf("updating the permanent members: %d %q, %v", status, body, err)
 				}
 				path = fmt.Sprintf("/athena/update/phys?h=gone,load1=%d", n)
 				if status, body, err := get(a.engine + path); err != nil || status != 200 && status != 404 {
-					t.Errorf("an update of one that comes and goes: %d %q, %v", status, body, err)
+					t.Errorf("updating a member that is added and removed: %d %q, %v", status, body, err)
 				}
 				if status, body, err := get(a.engine + "/athena/balance?jobs,n=9"); err != nil || status != 200 || slices.Contains(strings.Fields(body), "app02") {
 					t.Errorf("a query: %d %q, %v", status, body, err)
@@ -124,11 +124,11 @@ func TestAthenaReloadDuringUpdates(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	if got := a.good(phys(`h=here,f="%{s0}"`)); got == "" || got == "-\n" {
-		t.Errorf("its statistics have gone: %q", got)
+		t.Errorf("the member's statistics are lost: %q", got)
 	}
 }
 
-// Many members and many updates, by bodies as large as there may be.
+// The updates are sent in request bodies of the maximum size.
 func TestAthenaThousandUpdatesForAThousandPhysicals(t *testing.T) {
 	names := make([]string, 1000)
 	var body strings.Builder
@@ -144,7 +144,7 @@ func TestAthenaThousandUpdatesForAThousandPhysicals(t *testing.T) {
 		}
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			t.Fatalf("answered by %s", res.Status)
+			t.Fatalf("got %s, want 200", res.Status)
 		}
 	}
 	if got := a.good(phys(`h=app000,h=app999,f="%l %i"`)); got != "0 in\n999 in\n" {

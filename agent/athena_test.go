@@ -17,13 +17,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// asked is an agent that programs can ask.
+// asked is an agent that serves the Athena API.
 type asked struct {
 	*fixture
-	engine string // URL of its interface's address
+	engine string // base URL of the API's listener
 }
 
-// startAsked runs an agent with [athena] at an address of its own. {engine} in the text stands for that.
+// startAsked runs an agent with [athena] on a separate address, which replaces {engine} in the
+// text.
 func startAsked(t *testing.T, text string) *asked {
 	t.Helper()
 	addr := freePort(t)
@@ -34,7 +35,7 @@ func withEngine(addr, text string) string {
 	return "{head}\n[athena]\nlisten = \"" + addr + "\"\n" + strings.ReplaceAll(text, "{engine}", addr)
 }
 
-// rewrite has another text taken over.
+// rewrite reloads the agent with a new configuration.
 func (a *asked) rewrite(text string) {
 	a.t.Helper()
 	if err := a.reload(withEngine(strings.TrimPrefix(a.engine, "http://"), text)); err != nil {
@@ -42,7 +43,7 @@ func (a *asked) rewrite(text string) {
 	}
 }
 
-// ask returns what the interface answers.
+// ask returns the API's response.
 func (a *asked) ask(path string) (int, string) {
 	a.t.Helper()
 	status, body, err := get(a.engine + path)
@@ -52,40 +53,41 @@ func (a *asked) ask(path string) (int, string) {
 	return status, body
 }
 
-// good returns what the interface answers, which must be 200.
+// good returns the body of the API's response, whose status must be 200.
 func (a *asked) good(path string) string {
 	a.t.Helper()
 	status, body := a.ask(path)
 	if status != http.StatusOK {
-		a.t.Fatalf("%s is answered by %d %q", path, status, body)
+		a.t.Fatalf("%s returned %d %q, want 200", path, status, body)
 	}
 	return body
 }
 
-// says waits until the interface answers so.
+// says waits until the API returns the wanted response.
 func (a *asked) says(path, want string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		if _, body := a.ask(path); body != want {
-			return fmt.Errorf("%s is answered by %q, want %q", path, body, want)
+			return fmt.Errorf("%s returned %q, want %q", path, body, want)
 		}
 		return nil
 	})
 }
 
-// whileTelling repeats an update until the interface answers so.
+// whileTelling repeats an update until the API returns the wanted response.
 func (a *asked) whileTelling(update, path, want string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		a.good(update)
 		if _, body := a.ask(path); body != want {
-			return fmt.Errorf("%s is answered by %q, want %q", path, body, want)
+			return fmt.Errorf("%s returned %q, want %q", path, body, want)
 		}
 		return nil
 	})
 }
 
-// physes is a [[farm]] of physicals that nobody serves; more is behind its name.
+// physes returns a [[farm]] of static servers that are not running. more is inserted after its
+// name.
 func physes(farm, more string, names ...string) string {
 	var list []string
 	for _, n := range names {
@@ -94,28 +96,28 @@ func physes(farm, more string, names ...string) string {
 	return fmt.Sprintf("[[farm]]\nname = %q\n%s\nmember = [ %s ]\n", farm, more, strings.Join(list, ", "))
 }
 
-// standing is the format by which the tests look at a physical.
+// standing is the format in which the tests query the state of a static server.
 const standing = `f="%h %o %u %i\n"`
 
-// phys is a question after physicals, with its arguments escaped.
+// phys returns the path of a status query for static servers, with its arguments escaped.
 func phys(args string) string { return "/athena/status/phys?E" + url.PathEscape(args) }
 
-// farmsSay is one after farms.
+// farmsSay is like phys, but for farms.
 func farmsSay(args string) string { return "/athena/status/farm?E" + url.PathEscape(args) }
 
 func TestAthena01IsOffUnlessConfigured(t *testing.T) {
 	o := origin(t, "o1")
 	f := start(t, serving(o, ""), Options{})
 	if len(f.ports.ForTable(listeners.Athena)) != 0 || f.config.Load().Athena.On() {
-		t.Error("something answers programs")
+		t.Error("the Athena API is enabled")
 	}
 	for _, path := range []string{"/athena/balance?web", "/athena/update/farm?h=web,o=off", "/athena/status/farm"} {
 		if status, body := f.get(path); status != http.StatusOK || !strings.HasPrefix(body, "o1 ") {
-			t.Errorf("%s is answered by %d %q, want the origin", path, status, body)
+			t.Errorf("%s returned %d %q, want the origin's response", path, status, body)
 		}
 	}
 	if s := f.Snapshot().Farm("web").Standing; !s.Fit() {
-		t.Errorf("the farm is %+v", s)
+		t.Errorf("the farm is %+v, want it eligible", s)
 	}
 }
 
@@ -130,7 +132,7 @@ func TestAthena02PathIsAthenaByDefaultAndCanBeChanged(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	if status, _ := a.ask("/athena/balance/?jobs"); status != http.StatusNotFound {
-		t.Errorf("the path before answers %d", status)
+		t.Errorf("the default path returned %d, want 404", status)
 	}
 }
 
@@ -156,7 +158,7 @@ member = [
 `)
 	a.good("/athena/update/phys?h=off,o=off,r=disks;h=down,u=down")
 	a.says(phys("h=out,"+standing), "out on up out\n")
-	a.eventually(func() error { // the snapshot is a moment behind
+	a.eventually(func() error { // the snapshot lags slightly
 		if c := a.Snapshot().Farm("jobs").Candidates; len(c) != 1 {
 			return fmt.Errorf("%d candidates", len(c))
 		}
@@ -171,12 +173,12 @@ member = [
 	status, body := a.ask("/athena/balance?jobs")
 	if status != http.StatusServiceUnavailable || !strings.HasPrefix(body, "error: no member of farm \"jobs\" is eligible: ") ||
 		!strings.Contains(body, `off (off, "disks"`) || !strings.Contains(body, "out (out: no statistics yet") {
-		t.Errorf("with nobody left: %d %q", status, body)
+		t.Errorf("with no eligible member: got %d %q, want the reason for each member", status, body)
 	}
 	a.good("/athena/update/phys?h=well,o=on;h=off,o=on")
 	a.good("/athena/update/farm?h=jobs,u=down")
 	if status, body := a.ask("/athena/balance?jobs"); status != http.StatusServiceUnavailable {
-		t.Errorf("of a farm that is down: %d %q", status, body)
+		t.Errorf("with the farm down: got %d %q, want 503", status, body)
 	}
 }
 
@@ -185,13 +187,14 @@ func TestAthena10InAndOutFollowUpdatesAndNothingElseDoes(t *testing.T) {
 	a := startAsked(t, physes("jobs", "expect_update = \"1s\"", "app01", "app02"))
 	all := phys(standing)
 	a.says(all, "app01 on up in\napp02 on up in\n")
-	a.good("/athena/update/phys?h=app02,o=off,u=down") // which is no update of statistics
+	a.good("/athena/update/phys?h=app02,o=off,u=down") // this is not a statistics update
 	a.says(all, "app01 on up out\napp02 off down out\n")
-	// As long as updates come; the snapshot, of which balance chooses, is a moment behind.
+	// Keep sending updates, because balance uses the snapshot, which lags slightly.
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5;h=app02,load1=0.5", all, "app01 on up in\napp02 off down in\n")
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5", "/athena/balance?jobs", "app01\n")
 	a.says(all, "app01 on up out\napp02 off down out\n")
-	a.whileTelling("/athena/update/phys?h=app01", phys("h=app01,"+standing), "app01 on up in\n") // says that it is alive
+	// Reports that it is alive.
+	a.whileTelling("/athena/update/phys?h=app01", phys("h=app01,"+standing), "app01 on up in\n")
 }
 
 func TestAthena14StateIsTheSameOnEveryListenerAndVirtualHost(t *testing.T) {
@@ -223,11 +226,11 @@ address = %q
 		t.Fatal(err)
 	}
 	if status, body, err := get("http://" + other + "/athena/update/phys?h=x,o=off"); err != nil || status != 200 || body != "" {
-		t.Fatalf("the update is answered by %d %q, %v", status, body, err)
+		t.Fatalf("the update returned %d %q, %v, want 200 with no body", status, body, err)
 	}
 	for _, engine := range []string{a.engine, "http://" + other} {
 		if _, body, err := get(engine + phys(standing)); err != nil || body != "x off up in\ny on up in\n" {
-			t.Errorf("%s says %q, %v", engine, body, err)
+			t.Errorf("%s returned %q, %v", engine, body, err)
 		}
 		if _, body, err := get(engine + "/athena/balance?web"); err != nil || body != "y\n" {
 			t.Errorf("%s chooses %q, %v", engine, body, err)
@@ -237,14 +240,14 @@ address = %q
 		for _, host := range []string{"one.test", "two.test"} {
 			for range 5 {
 				if body := getAs(t, url, host); !strings.HasPrefix(body, "y ") {
-					t.Errorf("%s at %s is served by %q", host, url, body)
+					t.Errorf("%s at %s was served by %q, want y", host, url, body)
 				}
 			}
 		}
 	}
 }
 
-// getAs asks for a virtual host.
+// getAs sends a request for a virtual host.
 func getAs(t *testing.T, url, host string) string {
 	t.Helper()
 	conn := dial(t, "tcp", strings.TrimPrefix(url, "http://"))
@@ -311,7 +314,7 @@ func TestAthenaFollowsForwards(t *testing.T) {
 	}
 	a.good("/athena/balance?jobs,done=old")
 	if status, body := a.ask("/athena/balance?jobs,done=app09"); status != http.StatusNotFound || !strings.Contains(body, "known: app01, old") {
-		t.Errorf("an unknown member that is done: %d %q", status, body)
+		t.Errorf("done for an unknown member: got %d %q, want 404 with the known names", status, body)
 	}
 	a.good("/athena/update/phys?h=old,o=off")
 	if status, body := a.ask("/athena/balance?jobs"); status != 503 || !strings.HasSuffix(body, "\nhttp://sorry.test/off\n") {
@@ -332,23 +335,23 @@ func TestAthenaUnknownNameErrorListsKnownNames(t *testing.T) {
 		"/athena/update/farm?h=web,o=off":     `error: unknown farm "web"; known: jobs` + "\n",
 	} {
 		if status, body := a.ask(path); status != http.StatusNotFound || body != want {
-			t.Errorf("%s is answered by %d %q, want %q", path, status, body, want)
+			t.Errorf("%s returned %d %q, want %q", path, status, body, want)
 		}
 	}
 }
 
-// A file that serves a farm, and the name of another node.
+// The configuration serves a farm, and the updates name this node and another one.
 func TestAthenaRejectsUpdatesToNodes(t *testing.T) {
 	t.Parallel()
 	a := startAsked(t, "[[serve]]\nfarm = \"web\"\norigin = \""+origin(t, "o1").URL+"\"\n"+physes("jobs", "", "app01"))
 	for _, path := range []string{"/athena/update/phys?h=www1,o=off", "/athena/update/phys?h=app01,o=off;h=www1,u=down,load1=1"} {
 		status, body := a.ask(path)
 		if status != http.StatusForbidden || !strings.Contains(body, "run 'backhand drain' or 'backhand undrain'") {
-			t.Errorf("%s is answered by %d %q", path, status, body)
+			t.Errorf("%s returned %d %q, want 403", path, status, body)
 		}
 	}
 	if got := a.good(phys("h=app01," + standing)); got != "app01 on up in\n" {
-		t.Errorf("half of an update was taken: %q", got)
+		t.Errorf("the update was partly applied: %q", got)
 	}
 	a.says(phys("h=www1,"+standing), "www1 on up in\n")
 
@@ -363,9 +366,9 @@ func TestAthenaRejectsUpdatesToNodes(t *testing.T) {
 	f.snapshot.Store(node.NewSnapshot(node.Parts{Taken: time.Now(), Self: f.state.id, Nodes: []*node.Node{peer}, Live: node.NewLiveSet()}))
 	err := f.Agent.athenaAPI.Update("test", []node.Update{{Name: "www2", Stats: []node.Stat{{Name: "load1", Value: 1}}}})
 	if err == nil || !strings.Contains(err.Error(), `"www2" is a node and reports its own state: push statistics to the agent on its host`) {
-		t.Errorf("of another node: %v", err)
+		t.Errorf("updating another node: got %v, want an error that says it reports its own state", err)
 	}
-	f.run() // and ends
+	f.run() // and stops
 }
 
 func TestAthenaStatisticsOfThisNodeTravelInItsBeats(t *testing.T) {
@@ -375,7 +378,7 @@ func TestAthenaStatisticsOfThisNodeTravelInItsBeats(t *testing.T) {
 	a.eventually(func() error {
 		m := a.Snapshot().Farm("web").Self
 		if v, ok := m.Pushed("queue"); !ok || v != 3 {
-			return fmt.Errorf("queue is %v, %v", v, ok)
+			return fmt.Errorf("queue is %v, %v, want 3, true", v, ok)
 		}
 		return nil
 	})
@@ -385,14 +388,14 @@ func TestAthenaStatisticsOfThisNodeTravelInItsBeats(t *testing.T) {
 	}
 	status, body := a.ask("/athena/update/phys?h=www1," + strings.Join(many, ","))
 	if status != http.StatusBadRequest || !strings.Contains(body, "this node would have 17 statistics, but its beats hold at most 16") {
-		t.Errorf("the seventeenth statistic: %d %q", status, body)
+		t.Errorf("the 17th statistic: got %d %q, want 400", status, body)
 	}
 	if got := a.good(phys("h=www1,f=\"%{queue} %{s00}\"")); got != "3 -\n" {
-		t.Errorf("after that: %q", got)
+		t.Errorf("after the rejected update: got %q, want the statistics unchanged", got)
 	}
 }
 
-// restart ends the agent and starts it anew with the same file.
+// restart stops the agent and starts it again with the same configuration.
 func (a *asked) restart() {
 	a.t.Helper()
 	a.stop()
@@ -419,7 +422,7 @@ func TestAthenaRestartKeepsStates(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	if status, body := a.ask("/athena/balance?jobs"); status != http.StatusServiceUnavailable {
-		t.Errorf("it chose %d %q", status, body)
+		t.Errorf("the query returned %d %q, want 503", status, body)
 	}
 }
 
@@ -440,9 +443,9 @@ func TestAthenaCorruptStateFileIsRenamed(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	if text, err := os.ReadFile(file + ".broken"); err != nil || string(text) != `{"physicals": [` {
-		t.Errorf("what was set aside: %q, %v", text, err)
+		t.Errorf("the renamed file contains %q, %v", text, err)
 	}
 	if !strings.Contains(a.logged(), "renamed a corrupt file") {
-		t.Errorf("it has logged:\n%s", a.logged())
+		t.Errorf("the log does not mention the renamed file:\n%s", a.logged())
 	}
 }

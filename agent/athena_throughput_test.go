@@ -18,12 +18,13 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// TestAthenaRateOverSockets asks a real agent for members, over 32 connections, and nginx alone for a page of the same size: each
-// has one CPU. The figures hold for this machine at this moment, so they are only logged:
+// TestAthenaRateOverSockets queries a real agent over 32 connections. For comparison, it requests a
+// page of the same size from nginx. Each server has one CPU. The rates depend on the machine and
+// its load, so they are only logged:
 //
 //	BACKHAND_TEST=all go test -run TestAthenaRateOverSockets -v ./agent
 //
-// That every query is answered, and well, is tested.
+// The test does check that every query succeeds.
 func TestAthenaRateOverSockets(t *testing.T) {
 	lab.Long(t)
 	lab.Need(t, "nginx", "h2load")
@@ -31,12 +32,12 @@ func TestAthenaRateOverSockets(t *testing.T) {
 	lab.Lock(t)
 	ours, nginx := startRateAgent(t, program), startRateNginx(t)
 	var rates [2][]float64
-	for range 3 { // in turn, since what else the machine does changes
+	for range 3 { // alternate, because the machine's other load varies
 		rates[0] = append(rates[0], h2load(t, ours))
 		rates[1] = append(rates[1], h2load(t, nginx))
 	}
 	for i, name := range []string{"balance", "nginx"} {
-		t.Logf("%-8s %.0f answers/s", name, rates[i])
+		t.Logf("%-8s %.0f responses/s", name, rates[i])
 	}
 	for i := range rates[0] {
 		t.Logf("ratio    %.2f", rates[0][i]/rates[1][i])
@@ -96,17 +97,17 @@ http {
 	lab.Eventually(t, 10*time.Second, func() error {
 		_, body, err := get(url)
 		if err == nil && body != "app01\n" {
-			err = fmt.Errorf("nginx answers %q", body)
+			err = fmt.Errorf("nginx returned %q, want app01", body)
 		}
 		return err
 	})
 	return url
 }
 
-// finished is the line in which h2load says how many answers came in a second.
+// finished matches the line in which h2load reports the requests per second.
 var finished = regexp.MustCompile(`finished in .*, ([0-9.]+) req/s`)
 
-// h2load asks twenty thousand times, and returns how many answers came in a second.
+// h2load sends 20,000 requests and returns the requests per second.
 func h2load(t *testing.T, url string) float64 {
 	t.Helper()
 	const n = 20_000

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// sends asks with a token, or with none, and returns the status.
+// sends makes a request with a token, or without one if it is "", and returns the status.
 func (a *asked) sends(path, token string) int {
 	a.t.Helper()
 	req, err := http.NewRequestWithContext(a.t.Context(), http.MethodGet, a.engine+path, nil)
@@ -45,36 +45,36 @@ func TestTokensApplyAfterReload(t *testing.T) {
 		name, path, token string
 		want              int
 	}{
-		{"a part that is open", "/athena/balance?jobs", "", 200},
+		{"an endpoint that needs no token", "/athena/balance?jobs", "", 200},
 		{"no token", off, "", 401},
-		{"another one", off, second, 401},
-		{"the token", off, first, 200},
+		{"a wrong token", off, second, 401},
+		{"the right token", off, first, 200},
 	} {
 		if got := a.sends(row.path, row.token); got != row.want {
 			t.Errorf("%s: %d, want %d", row.name, got, row.want)
 		}
 	}
 	if log := a.logged(); !strings.Contains(log, `by="deploy at 127.0.0.1"`) {
-		t.Errorf("the log does not say who has the token:\n%s", log)
+		t.Errorf("the log does not name the token's owner:\n%s", log)
 	}
 
 	write("deploy " + second + " update,balance\n")
 	if got := a.sends(on, second); got != 401 {
-		t.Errorf("before the reload the new token is answered by %d", got)
+		t.Errorf("before the reload, the new token got %d, want 401", got)
 	}
 	a.rewrite(jobs)
 	if got := [...]int{a.sends(on, first), a.sends(on, second), a.sends("/athena/balance?jobs", "")}; got != [...]int{401, 200, 401} {
-		t.Errorf("after the reload the old token, the new one, and none for balance are answered by %v", got)
+		t.Errorf("after the reload, the old token, the new token and a query without one got %v, want 401 200 401", got)
 	}
 	write("nonsense\n")
 	if err := a.Reload(); err == nil || !strings.Contains(err.Error(), file+":1: expected NAME TOKEN PART") {
-		t.Errorf("a broken file of tokens is taken over: %v", err)
+		t.Errorf("reload with an invalid token file: got %v, want a syntax error", err)
 	}
 	if got := a.sends(on, second); got != 200 {
-		t.Errorf("after a reload that failed the token is answered by %d", got)
+		t.Errorf("after a failed reload, the token got %d, want 200", got)
 	}
 	a.rewrite(physes("jobs", "", "app01"))
 	if got := a.sends(on, ""); got != 200 {
-		t.Errorf("without tokens an update is answered by %d", got)
+		t.Errorf("without a token file, an update got %d, want 200", got)
 	}
 }

@@ -20,13 +20,14 @@ const (
 	updatingPrograms = 8
 )
 
-// A thousand updates a second for a thousand physicals, each a request of its own, over TCP, while queries are answered; and a second
-// agent that hears of them by multicast on lo. The rate that came about, and how far the second was behind, hold for this machine at
-// this moment, and are only logged; for longer than two seconds:
+// The first agent receives 1,000 updates per second for 1,000 static servers, one per request,
+// while it answers queries. A second agent receives the updates by multicast on lo. The achieved
+// rate and the second agent's lag depend on the machine and its load, so they are only logged. To
+// run for longer than two seconds:
 //
 //	BACKHAND_TEST=all go test -run TestAthenaThousandUpdatesASecond -v ./agent
 //
-// That none is refused, and that the second comes to know the last figure of each, is tested.
+// The test checks that no update is rejected and that the second agent learns every final value.
 func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 	lab.Long(t)
 	const lasts = 10 * time.Second
@@ -61,25 +62,26 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 			}
 		}
 		if missing > 0 {
-			return fmt.Errorf("of %d members the second agent does not know the last figure", missing)
+			return fmt.Errorf("the second agent lacks the final value of %d members", missing)
 		}
 		return nil
 	})
-	t.Logf("%d updates in %v, %.0f/s; the second agent was at most %d updates behind, and knew all %v after the last", sent,
+	t.Logf("%d updates in %v, %.0f/s; the second agent lagged by at most %d updates and caught up %v after the last", sent,
 		took.Round(time.Millisecond), float64(sent)/took.Seconds(), u.behind, time.Since(start).Round(time.Millisecond))
 }
 
-// lastOf is the last of so many updates that is of the i-th member.
+// lastOf returns the number of the last update that belongs to member i.
 func lastOf(i, sent int) int { return (sent-1-i)/updatedMembers*updatedMembers + i }
 
-// updates counts what is told and known.
+// updates tracks how many updates were sent and how far the second agent lags.
 type updates struct {
 	mu     sync.Mutex
-	sent   int // the last update that was taken
-	behind int // the most that the second agent was behind, in updates
+	sent   int // the last accepted update
+	behind int // the second agent's largest lag, in updates
 }
 
-// push makes that many updates, each the number of itself, at an even rate. Each program keeps its connection, as a busy one would.
+// push sends updates at an even rate. Each has its sequence number as its value. The clients reuse
+// their connections, as busy programs would.
 func (u *updates) push(t *testing.T, engine string, names []string, n int) {
 	t.Helper()
 	start := time.Now()
@@ -104,7 +106,7 @@ func (u *updates) push(t *testing.T, engine string, names []string, n int) {
 	wg.Wait()
 }
 
-// pushOnce makes one update. A good one is answered by nothing.
+// pushOnce sends one update. A successful one has an empty response.
 func pushOnce(client *http.Client, url string) error {
 	res, err := client.Get(url)
 	if err != nil {
@@ -113,12 +115,12 @@ func pushOnce(client *http.Client, url string) error {
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err == nil && (res.StatusCode != http.StatusOK || len(body) > 0) {
-		err = fmt.Errorf("%s is answered by %d %q", url, res.StatusCode, body)
+		err = fmt.Errorf("%s returned %d %q, want 200 with no body", url, res.StatusCode, body)
 	}
 	return err
 }
 
-// watch asks the first agent for members, and looks how far the second is behind, until done is closed.
+// watch queries the first agent and measures the second agent's lag until done is closed.
 func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
@@ -129,7 +131,7 @@ func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 		case <-tick.C:
 		}
 		if status, body, err := get(one.engine + "/athena/balance?jobs"); err != nil || status != http.StatusOK {
-			t.Errorf("a query is answered by %d %q, %v", status, body, err)
+			t.Errorf("a query returned %d %q, %v", status, body, err)
 			return
 		}
 		u.mu.Lock()
@@ -145,11 +147,11 @@ func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 	}
 }
 
-// figures returns what an agent knows of each member, of whom it knows anything.
+// figures returns the value that an agent has for each member, omitting members without one.
 func figures(t *testing.T, a *asked) map[string]int {
 	status, body, err := get(a.engine + phys(`f="%h %{jobs}\n"`))
 	if err != nil || status != http.StatusOK {
-		t.Errorf("the second agent answers %d %q, %v", status, body, err)
+		t.Errorf("the second agent returned %d %q, %v", status, body, err)
 	}
 	known := map[string]int{}
 	for line := range strings.Lines(body) {

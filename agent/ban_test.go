@@ -128,7 +128,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 	lb1.runBan(BanCommand{Address: "198.51.100.1", Unban: true}, applied)
 	wantBanned("198.51.100.1", false, all...)
 
-	// A host that was away learns of changes, and does not undo them.
+	// A host that was offline learns of changes and does not undo them.
 	lb3.stopAndWait()
 	applied["lb3"] = "catches up"
 	lb1.runBan(BanCommand{Address: "2001:db8::7", Unban: true}, applied)
@@ -188,7 +188,7 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 	lb.withBans("", `"2001:db8::1"`)
 	for _, address := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::7/128"} { // only the first is saved at once
 		if r := lb.runBan(BanCommand{Address: address}, map[string]string{"lb1": "", "lb2": "keys are not enforced"}); !r.IsLocal {
-			t.Errorf("the report is %+v", r)
+			t.Errorf("got report %+v, want a local ban", r)
 		}
 	}
 	for address, want := range map[string]string{"2001:db8::7": "write 2001:db8::7/128", "127.0.0.0/24": "localhost", "10.0.0.0/8": "too large"} {
@@ -227,7 +227,7 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if banned, other := statusFor("203.0.113.7"), statusFor("198.51.100.1"); banned != "403" || other != "404" {
-		t.Errorf("the statuses are %s and %s", banned, other)
+		t.Errorf("the banned client got %s and another got %s, want 403 and 404", banned, other)
 	}
 
 	// A node takes an address in the banned network.
@@ -238,7 +238,7 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 	f.config.Store(&moved)
 	f.bans.Repair(nil)
 	if got := statusFor("203.0.113.7"); got != "404" {
-		t.Errorf("a node got the status %s", got)
+		t.Errorf("a node got status %s, want 404", got)
 	}
 	for address, want := range map[string]string{"203.0.0.0/16": "the node www1", "192.0.2.1": "a trusted proxy"} {
 		if _, err := f.client().Ban(t.Context(), BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
@@ -294,7 +294,7 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 	for _, f := range []*fixture{all[1], late.startAgain()} {
 		lab.Eventually(t, time.Minute, func() error {
 			if n := f.View().Bans; n != maxBans {
-				return fmt.Errorf("%d bans have arrived", n)
+				return fmt.Errorf("only %d bans have arrived", n)
 			}
 			return nil
 		})
@@ -315,9 +315,9 @@ func TestBanReporterSummarizesBursts(t *testing.T) {
 	}
 	r.report(nil, now.Add(time.Hour))
 	if n := strings.Count(log.String(), "\n"); n != 31 || !strings.Contains(log.String(), "banned=9970") {
-		t.Errorf("the log has %d lines", n)
+		t.Errorf("the log has %d lines, want 31 with a summary", n)
 	}
 	if len(events) != 11 || !strings.HasPrefix(events[10].Why, "9990 added") {
-		t.Errorf("the events are %v", events)
+		t.Errorf("got events %v, want 11 with a summary at the end", events)
 	}
 }

@@ -40,10 +40,10 @@ answer = 403
 `, freePort(t), closed, origin(t, "no authority").Listener.Addr(), origin(t, "certbot").URL), Options{})
 	const challenge = "/.well-known/acme-challenge/evaGxfADs6pSRb2LAv9IZf17Dt3juxGJ"
 	for _, c := range []struct{ what, method, url, host, hop, want string }{
-		{"a challenge for a name of ours", "GET", f.url + challenge, "WWW.example.test:80", "", `^200 evaG\w+\.[\w-]{43}$`},
-		{"one for another name", "GET", f.url + challenge, "other.test", "", "^200 certbot"},
+		{"a challenge for a configured name", "GET", f.url + challenge, "WWW.example.test:80", "", `^200 evaG\w+\.[\w-]{43}$`},
+		{"a challenge for another name", "GET", f.url + challenge, "other.test", "", "^200 certbot"},
 		{"a message without keys", "POST", f.url, "", "channel", "^412 $"},
-		{"a message where peers are not believed", "POST", "http://" + closed, "", "channel", "^421 "},
+		{"a message on a listener that does not trust peers", "POST", "http://" + closed, "", "channel", "^421 "},
 	} {
 		req, _ := http.NewRequest(c.method, c.url, nil)
 		if req.Host, req.Close = c.host, true; c.hop != "" {
@@ -62,7 +62,7 @@ answer = 403
 	want := regexp.MustCompile(`no certificate for www.example.test \(next attempt: .*order by www1 failed: .*acme.directory`)
 	f.eventually(func() error {
 		if v := f.View(); len(v.Certificates) != 1 || v.Certificates[0].Error == "" || !want.MatchString(fmt.Sprint(v.Findings)) {
-			return fmt.Errorf("the map has %+v and %+v", v.Certificates, v.Findings)
+			return fmt.Errorf("got certificates %+v and findings %+v, want the CA's error in both", v.Certificates, v.Findings)
 		}
 		return nil
 	})
@@ -115,7 +115,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	a.Write(t, dir, "clients", 2, "ca.test")
 	f.eventually(func() error {
 		if f.config.Load().Listen[1].ClientCAs.Equal(before) {
-			return errors.New("the authorities of clients are those from before")
+			return errors.New("the old client CAs are still in use")
 		}
 		return nil
 	})

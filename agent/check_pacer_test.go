@@ -71,7 +71,7 @@ func TestLargeFarmIsCheckedCheaplyAndRecoversQuickly(t *testing.T) {
 		f := startPacedFarm(t, 200)
 		time.Sleep(2 * time.Second)
 		if n := f.checksDuring(10 * time.Second); n > 400+maxFastChecks*51 {
-			t.Errorf("%d checks in 10 s", n)
+			t.Errorf("%d checks in 10 s exceed the limit", n)
 		}
 		f.repair(0, 200)
 		time.Sleep(time.Second)

@@ -37,7 +37,7 @@ func TestRefusesAllClients(t *testing.T) {
 	for path, want := range map[string]bool{"/": true, "/admin": false} {
 		text := withRoutes("{path='"+path+"', deny=['{dir}/bad']}") + serveWeb("http://127.0.0.1:1")
 		if got := refusesAllClients(loadText(t, text, files), false); got != want {
-			t.Errorf("a member with a closed %s: got %t", path, got)
+			t.Errorf("a member with a closed %s: refusesAllClients = %t", path, got)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestReadinessFollowsThePasswordFile(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "users")
 	f := start(t, withRoutes("{path='/', answer=204, users='"+users+"'}"), Options{})
 	if code, body := f.get("/backhand/ready"); code != 503 || f.readiness.canServe() {
-		t.Errorf("without the file: %d %s", code, body)
+		t.Errorf("without the password file: got %d %s, want 503", code, body)
 	}
 	if err := os.WriteFile(users, []byte(validUser), 0o600); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 
 func TestConfigDriftFinding(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	// nodes makes one of each hash; those that begin with f are balancers.
+	// nodes creates a node for each hash. Hashes that begin with f belong to load balancers.
 	nodes := func(hashes string) (all []*node.Node) {
 		for i, h := range strings.Fields(hashes) {
 			n := &node.Node{
@@ -32,12 +32,12 @@ func TestConfigDriftFinding(t *testing.T) {
 	for _, row := range []struct{ name, hashes, want string }{
 		{"one of four", "1 1 2 1", "1 of 4 hosts that serve web use a different configuration file than the rest: " +
 			"www3 (10.58.4.3:80); if this is not intended, copy the file to them and reload"},
-		{"two, each with its own", "1 1 2 1 3 1", "2 of 6 hosts that serve web"},
+		{"two nodes with different files", "1 1 2 1 3 1", "2 of 6 hosts that serve web"},
 		{"all alike", "1 1 1 1 1", ""},
 		{"a file for each host", "1 2 3 4 5", ""},
 		{"half and half", "1 1 2 2", ""},
-		{"too few to say", "1 1 2", ""},
-		{"balancers have their own", "1 1 1 1 f2 f2", ""},
+		{"too few nodes to judge", "1 1 2", ""},
+		{"load balancers have a separate file", "1 1 1 1 f2 f2", ""},
 		{"one balancer of four", "1 f2 f2 f2 f3", "1 of 4 hosts that serve no farm"},
 		{"a silent host", "1 1 1 1 s2", ""},
 	} {
@@ -50,7 +50,7 @@ func TestConfigDriftFinding(t *testing.T) {
 		})
 	}
 
-	// A change goes from host to host, four minutes each, and forgets the last one.
+	// A change rolls out to one host every four minutes, and misses the last host.
 	var w driftDetector
 	for i, hashes := range []string{"1 1 1 1 1", "2 1 1 1 1", "2 2 1 1 1", "2 2 2 1 1", "2 2 2 2 1", "2 2 2 2 1", "2 2 2 2 1"} {
 		then := now.Add(time.Duration(i) * 4 * time.Minute)
@@ -61,7 +61,7 @@ func TestConfigDriftFinding(t *testing.T) {
 			want = 1
 		}
 		if got := w.findings(s, then); len(got) != want {
-			t.Errorf("after step %d: %+v", i, got)
+			t.Errorf("unexpected findings after step %d: %+v", i, got)
 		}
 	}
 }

@@ -20,13 +20,14 @@ import (
 
 const module = "backhand"
 
-// arrows says which packages of ours each package may import, tests left aside. A package that is not here fails
-// TestAllowedImports: whoever adds one decides where it stands. The reasons: a decision never touches a socket, proxy and gossip
-// do not know each other, and only the command line knows the agent.
+// arrows lists the packages of this module that each package may import, excluding tests. An
+// unlisted package fails TestAllowedImports, so a new one needs a deliberate place. The principles
+// are that balancing decisions never touch a socket, proxy and gossip are independent, and only the
+// command line imports the agent.
 var arrows = map[string]string{
 	"gossip/node":       "",
 	"gossip/wire":       "gossip/node",
-	"gossip/sampler":    "gossip/node proxy/h1", // the codec, which knows neither of them: checks read answers as requests do
+	"gossip/sampler":    "gossip/node proxy/h1", // health checks parse responses with the proxy's codec
 	"gossip":            "gossip/node gossip/wire",
 	"gossip/heartbeat":  "gossip gossip/node",
 	"gossip/memberlist": "gossip gossip/node gossip/wire",
@@ -141,7 +142,7 @@ func tableName(pkg string) string {
 	return pkg
 }
 
-// testArrows is the same for the packages that only tests may import.
+// testArrows is like arrows, for the packages that only tests may import.
 var testArrows = map[string]string{
 	"proxy/internal/certtest":                "",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
@@ -153,7 +154,7 @@ var testArrows = map[string]string{
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 
-// listed is what go list says of a package.
+// listed is the output of go list for a package.
 type listed struct {
 	ImportPath, Name, Doc, Dir string
 	Imports, GoFiles           []string
@@ -162,7 +163,7 @@ type listed struct {
 // short returns the package's path within the module.
 func (p listed) short() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
-// packages returns all packages of the module that have more than tests.
+// packages returns all packages of the module that have non-test files.
 func packages(t *testing.T) []listed {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Dir,Imports,GoFiles", "./...")
@@ -197,7 +198,7 @@ func TestAllowedImports(t *testing.T) {
 	}
 }
 
-// wrongArrows says what is wrong with the imports of ours.
+// wrongArrows describes the imports within the module that are not allowed.
 func wrongArrows(p listed) (complaints []string) {
 	row, isProgram := arrows[tableName(p.short())]
 	testRow, isTest := testArrows[p.short()]
@@ -219,10 +220,11 @@ func wrongArrows(p listed) (complaints []string) {
 	return complaints
 }
 
-// pure are the packages that decide.
+// pure lists the packages that make balancing decisions.
 var pure = []string{"gossip/node", "candidacy", "candidacy/sim"}
 
-// barred are imports from outside that only some packages may have, or some may not, with the reason.
+// barred lists external imports that are restricted to, or forbidden in, some packages, with the
+// reason.
 var barred = []struct {
 	what   string
 	is     func(imported string) bool
@@ -294,7 +296,7 @@ func wrongImports(p listed) (complaints []string) {
 	return complaints
 }
 
-// The packages that decide may take an address apart with package net, and do nothing else with it.
+// The packages that make balancing decisions may use package net only to parse addresses.
 func TestDecisionsUseNoSockets(t *testing.T) {
 	for _, p := range packages(t) {
 		if !slices.Contains(pure, p.short()) {
@@ -312,7 +314,7 @@ func TestDecisionsUseNoSockets(t *testing.T) {
 	}
 }
 
-// usesOfNet returns what a file uses of package net beside pure functions.
+// usesOfNet returns the identifiers of package net that a file uses, except pure functions.
 func usesOfNet(t *testing.T, source []byte) (used []string) {
 	t.Helper()
 	f, err := parser.ParseFile(token.NewFileSet(), "", source, parser.SkipObjectResolution)
@@ -341,15 +343,15 @@ func f() { net.Dial("tcp", net.JoinHostPort("::1", "80")) }`))
 	}
 }
 
-// The first two checks would be worth nothing if they let everything pass.
+// Make sure that the first two checks can fail.
 func TestImportRulesRejectViolations(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"gossip does not know proxy", "gossip", "backhand/proxy", "gossip imports proxy"},
 		{"proxy does not know gossip", "proxy", "backhand/gossip", "proxy imports gossip"},
 		{"a filter imports the proxy", "proxy/internal/filter/new", "backhand/proxy", "imports proxy;"},
 		{"a filter imports connections", "proxy/internal/filter/new", "backhand/proxy/internal/pool", "imports proxy/internal/pool"},
-		{"a package without a place", "gossip/new", "fmt", "not in the table"},
-		{"a helper of tests in the program", "agent", "backhand/gossip/gossiptest", "for tests only"},
+		{"an unlisted package", "gossip/new", "fmt", "not in the table"},
+		{"a test helper in the binary", "agent", "backhand/gossip/gossiptest", "for tests only"},
 		{"metrics outside status", "proxy", "github.com/prometheus/client_golang/prometheus", "only status"},
 		{"a client in a decision", "candidacy", "net/http", "never touches a socket"},
 		{"/proc outside the sampler", "agent", "github.com/prometheus/procfs", "only gossip/sampler"},
@@ -376,7 +378,7 @@ func TestEveryPackageHasADoc(t *testing.T) {
 	}
 }
 
-// The top level holds what the customer laid down, and dot-files; what .gitignore names is no part of it.
+// The top level has only the agreed layout and dot files. Files in .gitignore do not count.
 func TestTopLevel(t *testing.T) {
 	layout := strings.Fields("cmd agent gossip candidacy proxy status contrib go.mod go.sum LICENSE README.md")
 	ignored, err := os.ReadFile("../.gitignore")
@@ -405,14 +407,14 @@ func matches(gitignore, name string) bool {
 	return false
 }
 
-// Each dependency of ours says in go.mod what it is for.
+// Each direct dependency has a comment in go.mod that explains its purpose.
 func TestDependenciesHaveAReason(t *testing.T) {
 	text, err := os.ReadFile("../go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if bare := withoutReason(string(text)); len(bare) > 0 {
-		t.Errorf("go.mod does not say what these are for, in a comment behind them or above:\n%s", strings.Join(bare, "\n"))
+		t.Errorf("these dependencies lack a comment in go.mod that explains them:\n%s", strings.Join(bare, "\n"))
 	}
 }
 

@@ -28,12 +28,12 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct{ gossip, accept, address, farm, want string }{
-		"all is well":                {"", "127.0.0.0/8", "{listen}", "web", "works"},
-		"all is well with keys":      {fmt.Sprintf("keys = %q", keys), "127.0.0.0/8", "{listen}", "web", "works"},
-		"it does not accept us":      {"", "127.9.9.9/32", "{listen}", "web", "lists this host in gossip.accept"},
-		"nothing has its port":       {"", "127.0.0.0/8", "127.0.0.1:1", "web", "connection refused"},
-		"a web server has its port":  {"", "127.0.0.0/8", origin(t, "other").Listener.Addr().String(), "web", "is not its agent"},
-		"the route's farm is a typo": {"", "127.0.0.0/8", "{listen}", "wbe", `did you mean "web"`},
+		"healthy":                                 {"", "127.0.0.0/8", "{listen}", "web", "works"},
+		"healthy with keys":                       {fmt.Sprintf("keys = %q", keys), "127.0.0.0/8", "{listen}", "web", "works"},
+		"the node does not accept this agent":     {"", "127.9.9.9/32", "{listen}", "web", "lists this host in gossip.accept"},
+		"nothing listens on the node's port":      {"", "127.0.0.0/8", "127.0.0.1:1", "web", "connection refused"},
+		"a web server listens on the node's port": {"", "127.0.0.0/8", origin(t, "other").Listener.Addr().String(), "web", "is not its agent"},
+		"the route's farm is a typo":              {"", "127.0.0.0/8", "{listen}", "wbe", `did you mean "web"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -50,7 +50,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 			front.eventually(func() error {
 				all, err := front.client().Try(t.Context())
 				if err != nil || len(all) == 0 {
-					return fmt.Errorf("no trials: %v", err)
+					return fmt.Errorf("got no probe results: %v", err)
 				}
 				if got := all[0].Problem + all[0].Remedy; !strings.Contains(got, c.want) && (got != "" || c.want != "works") {
 					return fmt.Errorf("%+v, want %s", all, c.want)
@@ -58,7 +58,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 				return nil
 			})
 			if m := front.snapshot.Load().Farm("web").Members[0]; m.Weight() != 0.25 || m.Node.Release != "v1.2.3" {
-				t.Errorf("the front knows it by weight %v and version %q", m.Weight(), m.Node.Release)
+				t.Errorf("the load balancer sees weight %v and version %q, want 0.25 and v1.2.3", m.Weight(), m.Node.Release)
 			}
 		})
 	}
@@ -89,7 +89,7 @@ func TestDiagnosticsFindExpiredCertificate(t *testing.T) {
 	pair := tls.Certificate{Leaf: &x509.Certificate{NotBefore: end.AddDate(0, -3, 0), NotAfter: end}}
 	cfg := &config.Config{Listen: []config.Listen{{Certificates: []config.Certificate{{Pair: pair}}}}}
 	if before, after := diagnoseCertificates(cfg, end.Add(-time.Hour)), diagnoseCertificates(cfg, end.Add(time.Hour)); len(before) != 0 || len(after) != 1 {
-		t.Errorf("before its end %+v, after it %+v", before, after)
+		t.Errorf("got %+v before expiry and %+v after, want no finding and one finding", before, after)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 		n.Release = "v2"
 	}
 	if got := said(); got != "" {
-		t.Errorf("of hosts that are alike: %s", got)
+		t.Errorf("identical hosts: got %s, want no findings", got)
 	}
 	s.Nodes[0].Release, s.Nodes[1].Stats.Stale = "v1", time.Minute
 	if got := said(); !strings.Contains(got, "(a runs v1; the rest v2)") || !strings.Contains(got, "(b for 1m0s)") {

@@ -17,10 +17,10 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// noNames is for what only knows addresses.
+// noNames is a resolver for tests that use only IP addresses.
 var noNames = dnscache.New(nil, slog.Default())
 
-// serveAt serves a word at an address.
+// serveAt serves a fixed word on an address.
 func serveAt(t *testing.T, addr, word string) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, word) }))
@@ -31,9 +31,10 @@ func serveAt(t *testing.T, addr, word string) *httptest.Server {
 	return s
 }
 
-// The file has names for a member and for this host's own web server. Their name server ends; then it comes back, and they have moved.
+// The configuration refers to a member and to the local web server by name. The DNS server stops.
+// When it returns, both names have new addresses.
 func TestCachedAddressesSurviveDNSOutage(t *testing.T) {
-	lab.Need(t) // it takes some seconds
+	lab.Need(t) // the test takes several seconds
 	server := agenttest.StartNameServer(t)
 	first := serveAt(t, "127.0.0.1:0", "first")
 	_, port, _ := net.SplitHostPort(first.Listener.Addr().String())
@@ -79,7 +80,7 @@ farm = "jobs"
 			t.Fatal(err)
 		}
 		if text := finding(); !strings.Contains(text, "app.test (last at 127.0.0.1)") || !strings.Contains(text, "own.test (last at 127.0.0.1)") {
-			return fmt.Errorf("the finding is %q", text)
+			return fmt.Errorf("the finding %q lacks a name or its last address", text)
 		}
 		return nil
 	})

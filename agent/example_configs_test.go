@@ -20,8 +20,11 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// wishes are what each file of contrib/examples/fronts is for: "METHOD URL | FIELD ... => what the answer has | !what it has not".
-// The members answer with their farm, the target, and the fields that they got, each behind ">".
+// wishes lists the expected behavior of each file in contrib/examples/fronts, in this form:
+//
+//	METHOD URL | HEADER ... => text in the response | !text not in the response
+//
+// The members respond with their farm, the request target and the request headers, each after ">".
 var wishes = map[string][]string{
 	"club": {
 		"GET http://cloud.example.org/a => 308 | Location: https://cloud.example.org:443/a",
@@ -103,7 +106,7 @@ func TestExampleLoadBalancerConfigs(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../contrib/examples/fronts/*.toml")
 	if len(files) != len(wishes) {
-		t.Fatalf("there are %d examples, and wishes of %d", len(files), len(wishes))
+		t.Fatalf("found %d examples, but expectations for %d", len(files), len(wishes))
 	}
 	for name, list := range wishes {
 		t.Run(name, func(t *testing.T) {
@@ -132,17 +135,18 @@ func TestReloadOfAccessRules(t *testing.T) {
 	const ask = "GET https://cloud.example.org/ | Certificate: member"
 	e.write(strings.Replace(e.text, "client_cert = true", `users = "/no/such/users"`, 1))
 	if err := e.Reload(); err == nil || !strings.Contains(e.ask(2, ask), "cloud /") {
-		t.Errorf("a reload that would lock everybody out: %v", err)
+		t.Errorf("a reload that would lock everybody out: got %v, want an error and the old rules", err)
 	}
 	other := t.TempDir()
 	componenttest.NewCA(t).Write(t, other, "other", 1)
 	e.write(regexp.MustCompile(`client_ca = .*`).ReplaceAllString(e.text, fmt.Sprintf("client_ca = %q", other+"/ca.pem")))
 	if err := e.Reload(); err != nil || !strings.Contains(e.ask(2, ask), "403 Forbidden") {
-		t.Errorf("an authority that was taken away counts on an open connection: %v", err)
+		t.Errorf("a removed CA is still trusted on an open connection: %v", err)
 	}
 }
 
-// frontExample is an agent that runs by an example, with listeners, members and files moved to where the test has them.
+// frontExample is an agent that runs an example, adapted to the test's listeners, members and
+// files.
 type frontExample struct {
 	*fixture
 	text    string
@@ -181,8 +185,9 @@ func startExample(t *testing.T, name string) *frontExample {
 		return m[2] + ` = "` + tellingMember(t, farm)
 	})
 	change(`^to = "https://[^/]*`, func([]string) string { return `to = "` + tellingMember(t, "to") })
-	own := fmt.Sprintf("127.77.%d.%d:0", rand.N(250), 1+rand.N(250)) // where no other test takes a port meanwhile
-	var held []net.Listener                                          // so that no port is given twice
+	// No other test takes ports on this address.
+	own := fmt.Sprintf("127.77.%d.%d:0", rand.N(250), 1+rand.N(250))
+	var held []net.Listener // keep them open so that no port is assigned twice
 	change(`^address = ":(\d+)"`, func(m []string) string {
 		ln, err := net.Listen("tcp", own)
 		if err != nil {
@@ -226,8 +231,8 @@ func tellingMember(t *testing.T, farm string) (url string) {
 	return s.URL
 }
 
-// ask returns the answer as text, or the error. The fields Certificate, TLS and Times say how it is asked; with Expect, a body of
-// 30 MiB is announced.
+// ask returns the response as text, or the error. The pseudo-headers Certificate, TLS and Times
+// control how the request is sent. With Expect, it announces a body of 30 MiB.
 func (e *frontExample) ask(major int, question string) string {
 	parts := strings.Split(question, " | ")
 	method, url, _ := strings.Cut(parts[0], " ")

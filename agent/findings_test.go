@@ -51,39 +51,39 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 		parts node.Parts
 		want  []string
 	}{
-		{"one member that takes requests is enough", node.Parts{Nodes: []*node.Node{peer(1, "www1", drains, "web"), peer(2, "www2", nil, "web")}}, nil},
-		{"so is a server without an agent", node.Parts{Physicals: []node.Physical{app}}, nil},
+		{"one eligible member is enough", node.Parts{Nodes: []*node.Node{peer(1, "www1", drains, "web"), peer(2, "www2", nil, "web")}}, nil},
+		{"one static server is enough", node.Parts{Physicals: []node.Physical{app}}, nil},
 		{
-			"nobody is there",
+			"no members",
 			node.Parts{},
 			[]string{`farm "web" of route / has no members; check that the web servers have a [[serve]] ` +
 				`table for it, and run backhand doctor to see whether their beats arrive`},
 		},
 		{
-			"a name that was mistyped on one side",
+			"a farm name that is mistyped on one side",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", nil, "wbe"), peer(2, "www2", nil, "jobs")}},
 			[]string{`farm "web" of route / has no members; did you mean "wbe"?`},
 		},
 		{
-			"all are out of service, each for its own reason",
+			"all members are unavailable for different reasons",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", drains, "web"), peer(2, "www2", drains, "web"), peer(3, "www3", silent, "web"), peer(4, "www4", down, "web")}},
 			[]string{`no member of farm "web" is available: 1 origin down: connection refused, 1 silent, ` +
 				`2 draining (until backhand undrain); start, enable or undrain a member`},
 		},
 		{
-			"all are down by their checks alone, so that requests go to them",
+			"all members fail only their health checks, so they still get requests",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", unanswered, "web"), peer(2, "www2", drains, "web")}},
 			[]string{`all members of farm "web" fail their health check without a response ` +
 				`(1 draining (until backhand undrain), 1 origin down: GET /health: no answer within 1s), ` +
 				`so requests are sent to them as a last resort; if the members are healthy, fix the health check`},
 		},
 		{
-			"two hosts have one name",
+			"two hosts have the same name",
 			node.Parts{Nodes: []*node.Node{peer(1, "www1", nil, "web"), peer(2, "www1", nil, "web")}},
 			[]string{`2 nodes have the name "www1" (10.58.4.1:80, 10.58.4.2:80), so cookies, logs and ` +
 				`commands cannot tell them apart; give each a unique node.name or host name`},
 		},
-		{"one of them is gone", node.Parts{Nodes: []*node.Node{peer(1, "www1", silent, "web"), peer(2, "www1", nil, "web")}}, nil},
+		{"one of the two hosts is gone", node.Parts{Nodes: []*node.Node{peer(1, "www1", silent, "web"), peer(2, "www1", nil, "web")}}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.parts.Taken, c.parts.Live = now, node.NewLiveSet()
@@ -111,7 +111,7 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 		var out strings.Builder
 		told.logChanges(slog.New(slog.NewTextHandler(&out, nil)), c.all)
 		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
-			t.Errorf("of %v the log has %q, want %q", c.all, &out, c.want)
+			t.Errorf("for %v the log has %q, want %q", c.all, &out, c.want)
 		}
 	}
 }
@@ -150,7 +150,8 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 	}
 }
 
-// PHP as it comes names no member in its cookie, and a bySession alone leads nobody back. The page says so.
+// PHP's default session cookie does not name a member, so bySession alone cannot make sessions
+// sticky. The status page warns about this.
 func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
 	t.Parallel()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -168,7 +169,7 @@ func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
 		}
 		warnings := strings.Join(f.View().Warnings, "\n")
 		if strings.Contains(warnings, `route "/": "bySession" found no member in the cookies of 100 requests`) != warns {
-			t.Errorf("with the chain %s, the page warns of %q", chain, warnings)
+			t.Errorf("with the chain %s, unexpected warnings: %q", chain, warnings)
 		}
 	}
 }

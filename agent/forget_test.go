@@ -84,7 +84,7 @@ func TestForget(t *testing.T) {
 			other.waitForPeers(1, 1)
 			report, err := front.client().Forget(t.Context(), "localhost", "ann")
 			if err != nil || !strings.Contains(report, want) || !strings.Contains(report, gone.url[len("http://"):]) {
-				t.Errorf("report %q, error %v", report, err)
+				t.Errorf("unexpected report %q or error %v", report, err)
 			}
 			front.waitForPeers(1, 0)
 			if !keys {
@@ -106,7 +106,7 @@ func TestForget(t *testing.T) {
 			again.run()
 			front.waitForPeers(2, 0)
 			if n := front.Snapshot().Node(id); n == nil || n.State != node.Draining {
-				t.Errorf("after its restart, the node is %+v", n)
+				t.Errorf("after its restart, the node is %+v, want it draining", n)
 			}
 		})
 	}

@@ -23,7 +23,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// checkable is a web server that is well or not.
+// checkable is a web server whose health the test controls.
 func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
 	ill := &atomic.Bool{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -50,18 +50,19 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	}
 	stands("gone", "down connect: connection refused")
 	if got := a.good(phys(`h=app01,f="%u"`)); got != "up\n" {
-		t.Errorf("app01 is %q", got)
+		t.Errorf("app01 is %q, want up", got)
 	}
 	ill.Store(true)
 	stands("app01", "down GET /health: 500")
 	a.eventually(func() error {
 		if status, body := a.ask("/athena/balance?jobs"); status != http.StatusServiceUnavailable {
-			return fmt.Errorf("with all down: %d %q", status, body)
+			return fmt.Errorf("with all members down: got %d %q, want 503", status, body)
 		}
 		return nil
 	})
 
-	// A person who says that it is up does not make it well; and a person's word outlives the check's.
+	// An operator's "up" does not override a failing check, and an operator's "down" stays after
+	// the check passes again.
 	a.good("/athena/update/phys?h=app01,u=up")
 	stands("app01", "down GET /health: 500")
 	a.good("/athena/update/phys?h=app01,u=down,r=night")
@@ -70,16 +71,17 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	a.good("/athena/update/phys?h=app01,u=up")
 	a.says(phys(`h=app01,f="%u"`), "up\n")
 
-	// The same check goes on over a reload; another one begins anew; and without one nothing is held against anybody.
+	// An unchanged check continues across a reload, and a changed one restarts. Without a check, no
+	// member is marked down.
 	monitored := func(name string) *monitoredMember { return a.healthChecks.members[physicalID{"jobs", name}] }
 	before, gone := monitored("app01"), monitored("gone")
-	a.rewrite(text(path)) // gone is at another port
+	a.rewrite(text(path)) // the member "gone" moves to another port
 	if monitored("app01") != before || monitored("gone") == gone {
-		t.Error("the checks that go on are not those that stay the same")
+		t.Error("the reload must keep the unchanged check and restart the changed one")
 	}
 	ill.Store(true)
 	stands("app01", "down GET /health: 500")
-	a.rewrite(text(path + "check_status = [\"500-503\"]\n")) // where 200 is not good, and 500 is
+	a.rewrite(text(path + "check_status = [\"500-503\"]\n")) // now 500 passes and 200 fails
 	ill.Store(false)
 	stands("app01", "down GET /health: 200")
 	ill.Store(true)
@@ -89,14 +91,14 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	stands("gone", "down connect: connection refused")
 	a.rewrite(text(""))
 	if got := a.good(phys(`f="%h %u\n"`)); got != "app01 up\ngone up\n" {
-		t.Errorf("without checks: %q", got)
+		t.Errorf("without checks: got %q, want both members up", got)
 	}
 	if !strings.Contains(a.logged(), "by=check") {
-		t.Errorf("it has logged:\n%s", a.logged())
+		t.Errorf("the log lacks by=check:\n%s", a.logged())
 	}
 }
 
-// What of a file is handed to the part that keeps what is said of farms and physicals.
+// The test checks which parts of the configuration reach the farm store.
 func TestFarmLayout(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, `{head}
@@ -125,12 +127,13 @@ to = "http://other/y"
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if r := f.config.Load().Route[1].ProxyRoute(); r.To != "/y" || r.Farm != "other" {
-		t.Errorf("the route that rewrites is %+v", r)
+		t.Errorf("got the rewriting route %+v, want /y in farm other", r)
 	}
-	f.run() // and ends
+	f.run() // and stops
 }
 
-// A check that hangs does not take a site down that is well, if there is nobody else; one that is answered with a refusal does.
+// A hanging health check does not take down a working site that has no other member. A check that
+// gets an error response does.
 func TestSiteWhoseCheckHangs(t *testing.T) {
 	t.Parallel()
 	var answers atomic.Bool
@@ -167,13 +170,13 @@ farm = "web"
 		f.eventually(func() error {
 			farm := f.Snapshot().Farm(map[string]string{"/jobs": "jobs", "/": "web"}[path])
 			if why := farm.Members[0].Unfit(); !strings.Contains(why, "no answer within") {
-				return fmt.Errorf("it is %q", why)
+				return fmt.Errorf("Unfit() = %q, want a timeout", why)
 			}
 			return nil
 		})
 		for range 20 {
 			if status, body := f.get(path); status != 200 || body != "well" {
-				t.Errorf("%s while the check hangs: %d %q", path, status, body)
+				t.Errorf("%s while the check hangs: got %d %q, want 200", path, status, body)
 			}
 		}
 	}
@@ -181,14 +184,15 @@ farm = "web"
 	for _, path := range []string{"/jobs", "/"} {
 		f.eventually(func() error {
 			if status, body := f.get(path); status != 503 {
-				return fmt.Errorf("%s after the check was answered: %d %q", path, status, body)
+				return fmt.Errorf("%s after the check failed: got %d %q, want 503", path, status, body)
 			}
 			return nil
 		})
 	}
 }
 
-// The certificate of httptest is for example.com and 127.0.0.1, and the servers are elsewhere: as one with sites of other names.
+// The httptest certificate is for example.com and 127.0.0.1. The servers listen on another address,
+// so they resemble a server that hosts sites with other names.
 func TestChecksOfServersWithSeveralSites(t *testing.T) {
 	serve := func(cfg *tls.Config) (*httptest.Server, string) {
 		ln, err := net.Listen("tcp", "127.0.0.2:0")
@@ -207,13 +211,13 @@ func TestChecksOfServersWithSeveralSites(t *testing.T) {
 	for _, row := range []struct {
 		name, url string
 		id        config.Identity
-		why       string // "": it is up
+		why       string // "" means up
 	}{
-		{"an address that the certificate does not know", "https://" + addr, config.Identity{Roots: roots}, ""},
+		{"an address that the certificate does not cover", "https://" + addr, config.Identity{Roots: roots}, ""},
 		{"the same, with another server_name", "https://" + addr, config.Identity{Roots: roots, ServerName: "x.test"}, "certificate is valid for"},
 		{"the same, with a password", "https://u:secret@" + addr, config.Identity{Roots: roots}, "certificate is valid for"},
-		{"an authority that we do not trust", "https://" + addr, config.Identity{Roots: x509.NewCertPool()}, "unknown authority"},
-		{"one that speaks TLS only with those who name a site", "https://" + picky, config.Identity{Roots: roots}, ""},
+		{"an untrusted CA", "https://" + addr, config.Identity{Roots: x509.NewCertPool()}, "unknown authority"},
+		{"a server that requires SNI", "https://" + picky, config.Identity{Roots: roots}, ""},
 	} {
 		u, err := url.Parse(row.url)
 		if err != nil {

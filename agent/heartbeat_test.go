@@ -17,7 +17,8 @@ import (
 	"backhand/status"
 )
 
-// apache is what stands for Apache's cluster modules, on loopback: mod_heartbeat by Send, mod_heartmonitor by what is heard.
+// apache stands in for Apache's cluster modules on loopback. It sends like mod_heartbeat and
+// receives like mod_heartmonitor.
 type apache struct {
 	gossip.Transport
 	group string
@@ -58,7 +59,7 @@ func newApache(t *testing.T) *apache {
 	return a
 }
 
-// beat announces a web server on loopback once a tenth of a second until the test ends, or stop is called.
+// beat announces a web server on loopback every 100 ms until the test ends or stop is called.
 func (a *apache) beat(t *testing.T, text string) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -86,7 +87,7 @@ func (a *apache) beat(t *testing.T, text string) (stop func()) {
 	return stop
 }
 
-// announced waits until the agent with that port says so.
+// announced waits until the agent with the given port sends the wanted heartbeat.
 func (a *apache) announced(f *fixture, want string) {
 	f.t.Helper()
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(f.url, "http://"))
@@ -99,7 +100,7 @@ func (a *apache) announced(f *fixture, want string) {
 					return nil
 				}
 			default:
-				return fmt.Errorf("mod_heartmonitor does not hear %q", want)
+				return fmt.Errorf("mod_heartmonitor has not received %q", want)
 			}
 		}
 	})
@@ -115,7 +116,7 @@ func portOf(t *testing.T, s *httptest.Server) int {
 	return n
 }
 
-// rowOf returns the row of the server on that port, of the farm.
+// rowOf returns the status page row of the server on the given port.
 func (f *fixture) rowOf(port int) (row status.Row, ok bool) {
 	f.t.Helper()
 	v, err := f.client().View(f.t.Context())
@@ -130,7 +131,7 @@ func (f *fixture) rowOf(port int) (row status.Row, ok bool) {
 	return row, false
 }
 
-func TestHostThatApacheAnnouncesServes(t *testing.T) {
+func TestHostAnnouncedByApacheGetsRequests(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	port := portOf(t, o)
@@ -148,7 +149,7 @@ farm = "web"
 when_empty = "503"
 `, a.group, port), Options{})
 	if code, _ := f.get("/x"); code != 503 {
-		t.Errorf("before anybody was heard: %d", code)
+		t.Errorf("before any heartbeat: got %d, want 503", code)
 	}
 	a.beat(t, "v=1&ready=5&busy=2")
 	f.eventually(func() error {
@@ -161,7 +162,7 @@ when_empty = "503"
 	r, ok := f.rowOf(port)
 	if !ok || !r.Untrusted || !r.Direct || r.State != status.Up || r.Name != "127.0.0.1" || r.Seal != nil ||
 		r.Service.Workers != 7 || r.Service.InFlight != 2 || r.Service.Slots != 3 {
-		t.Errorf("the page has %+v, %+v", r, r.Service)
+		t.Errorf("unexpected status row: %+v, %+v", r, r.Service)
 	}
 	if _, page := f.get("/backhand/"); !strings.Contains(page, `<span class="tag">untrusted</span>`) {
 		t.Error("the page does not mark it as untrusted")
@@ -170,31 +171,31 @@ when_empty = "503"
 	f.eventually(func() error {
 		_, metrics := f.get("/backhand/metrics")
 		if !strings.Contains(metrics, `backhand_beats_rejected_total{reason="heartbeat_malformed"} 1`) {
-			return errors.New("the metrics do not tell of what is no heartbeat")
+			return errors.New("the metrics do not count the invalid heartbeat")
 		}
 		return nil
 	})
 
-	// A reload turns it off and on again, and keeps who is known if only the farm changes.
+	// A reload can disable and re-enable heartbeats. Known hosts are kept if only the farm changes.
 	f.reloads(t, "{head}\n")
 	if _, ok := f.rowOf(port); ok {
-		t.Error("without [heartbeat] the host is still there")
+		t.Error("without [heartbeat], the host is still listed")
 	}
 	if _, metrics := f.get("/backhand/metrics"); strings.Contains(metrics, "heartbeat_") {
-		t.Error("without [heartbeat] there are metrics of it")
+		t.Error("without [heartbeat], there are still heartbeat metrics")
 	}
 	again := "{head}\n[gossip]\naccept = [\"127.0.0.0/8\"]\n[heartbeat]\nlisten = %q\nfarm = %q\nport = %d\n"
 	f.reloads(t, fmt.Sprintf(again, a.group, "shop", port))
 	f.eventually(func() error {
 		if r, ok := f.rowOf(port); !ok || r.Farm != "shop" {
-			return fmt.Errorf("after a reload: %+v", r)
+			return fmt.Errorf("after a reload: got %+v, want the host in farm shop", r)
 		}
 		return nil
 	})
 	links := f.heartbeat.Links()
 	f.reloads(t, fmt.Sprintf(again, a.group, "web", port))
 	if r, ok := f.rowOf(port); !ok || r.Farm != "web" || f.heartbeat.Links() != links {
-		t.Errorf("after a change of the farm alone: %+v", r)
+		t.Errorf("after changing only the farm: got %+v, want the host in farm web and the same sockets", r)
 	}
 }
 
@@ -206,7 +207,7 @@ func (f *fixture) reloads(t *testing.T, text string) {
 	}
 }
 
-// announcing is an agent that tells Apache of its origin.
+// announcing configures an agent that announces its origin to Apache.
 const announcing = `{head}
 [[serve]]
 farm = "web"
@@ -226,11 +227,11 @@ func TestApacheReceivesHeartbeats(t *testing.T) {
 	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
 	a.announced(f, "v=1&ready=8&busy=0")
 	if l := f.heartbeat.Links(); l.Listen != l.Send {
-		t.Error("one group takes two sockets")
+		t.Error("one group uses two sockets, want one")
 	}
 	v, err := f.client().View(t.Context())
 	if err != nil || len(v.Rows) != 1 || v.Rows[0].Untrusted {
-		t.Errorf("it takes its own announcement for another host: %+v, %v", v.Rows, err)
+		t.Errorf("the agent mistakes its own heartbeat for another host: %+v, %v", v.Rows, err)
 	}
 	if err := f.client().Do(t.Context(), "drain"); err != nil {
 		t.Fatal(err)
@@ -257,7 +258,7 @@ func TestFinalHeartbeatToApache(t *testing.T) {
 	a.announced(f, "v=1&ready=0&busy=0")
 }
 
-// HAProxy can do without an answer for a while, and clients need none.
+// HAProxy tolerates a missing agent check for a while, and clients do not need it.
 func TestAgentCheckThatOpensLater(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -279,7 +280,8 @@ func TestAgentCheckThatOpensLater(t *testing.T) {
 
 func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 	t.Parallel()
-	// Where all agents listen to the group that they announce to, each hears all; they must be listed once.
+	// If agents listen on the group that they announce to, they receive each other's heartbeats.
+	// Each must still be listed only once.
 	a, o := newApache(t), origin(t, "o1")
 	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(f.url, "http://"))
@@ -287,7 +289,7 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 	a.beat(t, "v=1&ready=75&busy=0&port=1")
 	f.eventually(func() error {
 		if len(f.heartbeat.AppendNodes(nil, time.Now(), nil)) < 2 {
-			return errors.New("not heard yet")
+			return errors.New("no heartbeat received yet")
 		}
 		return nil
 	})
@@ -301,14 +303,14 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 		*list = append(*list, n.Addr.String())
 	}
 	if len(trusted) != 1 || len(untrusted) != 1 || untrusted[0] != "127.0.0.1:1" || f.Snapshot().Node(f.state.id) == nil {
-		t.Errorf("nodes %v, hosts %v", trusted, untrusted)
+		t.Errorf("got nodes %v and untrusted hosts %v, want one of each", trusted, untrusted)
 	}
 	if f.self.Load().State != node.Up {
-		t.Error("it is not up")
+		t.Error("the node is not up")
 	}
 }
 
-// An agent that only announces sees no requests, and knows of them by the status page.
+// An announce-only agent sees no requests, so it reads the load from the origin's status page.
 func TestAnnounceModeReportsToApacheAndHAProxy(t *testing.T) {
 	t.Parallel()
 	a, addr := newApache(t), freePort(t)
@@ -336,7 +338,7 @@ send = %q
 	f.answersLater("200% up")
 }
 
-// A front that knows of members by heartbeats alone takes no request before it has heard them.
+// A load balancer that discovers members only by heartbeats waits for them before it serves.
 func TestStartupWaitsForApacheHeartbeats(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
@@ -354,6 +356,6 @@ farm = "web"
 when_empty = "503"
 `, a.group, portOf(t, o)), Options{})
 	if code, body := f.get("/x"); code != 200 {
-		t.Errorf("the first request is answered with %d %s", code, body)
+		t.Errorf("the first request got %d %s, want 200", code, body)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// A server that is stopped still accepts connections, so that its checks pass.
-func TestGETOfAStoppedMemberIsAnsweredByAnother(t *testing.T) {
+// A stopped server process still accepts connections, so its health checks pass.
+func TestGETToStoppedMemberIsHedged(t *testing.T) {
 	t.Parallel()
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = %q }, { name = \"b\", url = %q } ]\n" +
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge\"]\n%s"
@@ -25,7 +25,7 @@ func TestGETOfAStoppedMemberIsAnsweredByAnother(t *testing.T) {
 	t.Cleanup(stops.Close)
 	for more, want := range map[string]int{"hedge = true": 200, "[proxy]\nresponse_head = \"500ms\"\n": 504} {
 		f := start(t, fmt.Sprintf(file, stops.URL, origin(t, "b").URL, more), Options{})
-		for range 200 { // they earn the budget, of which a busy machine spends some
+		for range 200 { // build up the hedging budget; a busy machine uses some of it
 			_, _, _ = get(f.url + "/")
 		}
 		if status, text, err := get(f.url + "/?stop"); status != want {

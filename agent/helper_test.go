@@ -20,19 +20,20 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// fixture is an agent that runs in the test, on loopback, from a real file.
+// fixture is an agent that runs in the test process on loopback, with a real configuration file.
 type fixture struct {
 	*Agent
 	t    *testing.T
 	file string
 	dir  string
-	url  string // of its first listener, without slash at the end
+	url  string // of the first listener, without a trailing slash
 	log  *componenttest.Buffer
 	stop context.CancelFunc
 	done chan error
 }
 
-// start runs an agent with that file until the test ends. {head} in the text stands for what every file has.
+// start runs an agent with the given configuration until the test ends. {head} in the text is
+// replaced by the common settings.
 func start(t *testing.T, text string, opt Options) *fixture {
 	t.Helper()
 	f := prepare(t, text)
@@ -43,7 +44,7 @@ func start(t *testing.T, text string, opt Options) *fixture {
 	return f
 }
 
-// prepare writes the file of an agent that is not running.
+// prepare writes an agent's configuration file without starting the agent.
 func prepare(t *testing.T, text string) *fixture {
 	f := &fixture{t: t, dir: filepath.Join(t.TempDir(), "www1"), log: &componenttest.Buffer{}, done: make(chan error, 1)}
 	f.file = filepath.Join(filepath.Dir(f.dir), "backhand.toml")
@@ -53,7 +54,8 @@ func prepare(t *testing.T, text string) *fixture {
 	return f
 }
 
-// write replaces the file. {listen} stands for the agent's own address, {head} for what every file has.
+// write replaces the configuration file. {listen} is replaced by the agent's address, and {head} by
+// the common settings.
 func (f *fixture) write(text string) {
 	f.t.Helper()
 	addr := strings.TrimPrefix(f.url, "http://")
@@ -86,7 +88,7 @@ func (f *fixture) run() {
 	f.t.Cleanup(func() {
 		cancel()
 		if err := f.ended(); err != nil {
-			f.t.Errorf("the agent ended with %v", err)
+			f.t.Errorf("the agent exited with %v", err)
 		}
 	})
 	f.eventually(func() error {
@@ -95,14 +97,14 @@ func (f *fixture) run() {
 	})
 }
 
-// ended waits for the end of the agent; more than once if need be.
+// ended waits for the agent to exit. It can be called more than once.
 func (f *fixture) ended() error {
 	select {
 	case err := <-f.done:
 		f.done <- err
 		return err
 	case <-time.After(20 * time.Second):
-		return fmt.Errorf("it does not end; it has logged:\n%s", f.logged())
+		return fmt.Errorf("the agent does not exit; log:\n%s", f.logged())
 	}
 }
 
@@ -113,7 +115,7 @@ func (f *fixture) eventually(holds func() error) {
 	lab.Eventually(f.t, 10*time.Second, holds)
 }
 
-// get asks the agent and returns status and body.
+// get sends a GET request to the agent and returns the status and body.
 func (f *fixture) get(path string) (int, string) {
 	f.t.Helper()
 	status, body, err := get(f.url + path)
@@ -134,15 +136,15 @@ func get(url string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// logged returns what the agent has logged until now.
+// logged returns the agent's log so far.
 func (f *fixture) logged() string { return f.log.String() }
 
-// freePort returns an address on loopback that nobody uses just now.
+// freePort returns a loopback address whose port is currently free.
 func freePort(t *testing.T) string { return freeUDP(t).String() }
 
 func TestMain(m *testing.M) { lab.MostlyWaiting(m) }
 
-// origin is a web server that says its name.
+// origin starts a web server that responds with its name.
 func origin(t *testing.T, name string) *httptest.Server {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s %s", name, r.Header.Get("X-Forwarded-For"))

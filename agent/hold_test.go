@@ -75,7 +75,7 @@ func TestShutdownAnswersHeldRequests(t *testing.T) {
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = \"http://%s\" } ]\n" +
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nhold = \"5m\"\n"
 	if os.Getenv("BACKHAND_TEST") != "all" {
-		t.Skip("it takes 5 s; set BACKHAND_TEST=all")
+		t.Skip("takes 5 s; set BACKHAND_TEST=all")
 	}
 	f := start(t, fmt.Sprintf(file, freePort(t)), Options{})
 	result := startHeldPOST(t, f, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}})

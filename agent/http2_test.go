@@ -10,14 +10,15 @@ import (
 	"testing"
 )
 
-// A client's mistake in HTTP/2 is in the metrics, and the manual explains each reason that they have.
+// A client's HTTP/2 errors are counted in the metrics, and the manual explains every reason label.
 func TestHTTP2FaultsAreCountedAndExplained(t *testing.T) {
 	t.Parallel()
 	o, addr := httptest.NewServer(http.NotFoundHandler()), freePort(t)
 	t.Cleanup(o.Close)
 	f := start(t, serving(o, "[[listen]]\naddress = \""+addr+"\"\n"), Options{})
 	c := dial(t, "tcp", addr)
-	_, _ = io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+strings.Repeat("\x00", 9)) // DATA on no stream
+	// DATA on stream 0.
+	_, _ = io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+strings.Repeat("\x00", 9))
 	_, _ = io.Copy(io.Discard, c)
 	_, metrics := f.get("/backhand/metrics")
 	if want := `backhand_http2_faults_total{listener="` + addr + `",reason="protocol"} 1`; !strings.Contains(metrics, want) {

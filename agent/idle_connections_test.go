@@ -20,8 +20,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// TestTenThousandIdleConnections measures what a connection costs that has made a request and waits for the next: by
-// all the memory of a real agent, a process of its own, as the kernel counts it.
+// TestTenThousandIdleConnections measures the memory cost of an idle keep-alive connection. The
+// agent runs as a separate process, and the kernel reports its memory use.
 func TestTenThousandIdleConnections(t *testing.T) {
 	lab.Need(t)
 	const most, conns = 8 << 10, 10_000
@@ -70,7 +70,7 @@ address = %q
 			getHello(t, c)
 		}
 	}
-	ask(500) // what the program needs at all is there now
+	ask(500) // warm up, so that fixed costs are not counted
 	before := memoryOf(t, p.Pid())
 	ask(conns)
 	grown := memoryOf(t, p.Pid()) - before
@@ -88,12 +88,12 @@ address = %q
 		_, figure, _ := strings.Cut(string(text), "\ngo_memstats_stack_inuse_bytes ")
 		var stacks float64
 		if _, err := fmt.Sscan(figure, &stacks); err != nil || stacks/conns > 3600 {
-			return fmt.Errorf("a connection that rests has %.0f bytes of stack, want about 2048 (%v)", stacks/conns, err)
+			return fmt.Errorf("an idle connection has %.0f bytes of stack, want about 2048 (%v)", stacks/conns, err)
 		}
 		return nil
 	})
 	for _, c := range open[:100] {
-		getHello(t, c) // they are served still
+		getHello(t, c) // the connections still work
 	}
 }
 
@@ -105,11 +105,11 @@ func getHello(t *testing.T, c net.Conn) {
 	var buf [1024]byte
 	n, err := c.Read(buf[:])
 	if text := string(buf[:n]); err != nil || !strings.HasPrefix(text, "HTTP/1.1 200 ") || !strings.HasSuffix(text, "hello") {
-		t.Fatalf("answered %q, %v", text, err)
+		t.Fatalf("got %q, %v", text, err)
 	}
 }
 
-// memoryOf returns the bytes of memory that are the process's alone.
+// memoryOf returns the private memory of a process in bytes.
 func memoryOf(t *testing.T, pid int) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))

@@ -22,8 +22,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// keyCluster is three agents on lo, each with its own file and key file: a front and two members. Requests go through it
-// all the time, and somebody looks all the time whether everybody still knows everybody.
+// keyCluster is a load balancer and two members on lo, each with its own configuration and key
+// file. Requests flow through it continuously, and a watcher checks that all agents keep seeing
+// each other.
 type keyCluster struct {
 	t      *testing.T
 	name   string
@@ -37,7 +38,7 @@ type keyCluster struct {
 	lost   atomic.Pointer[error]
 }
 
-// startKeyCluster starts it without keys.
+// startKeyCluster starts a keyCluster without keys.
 func startKeyCluster(t *testing.T) *keyCluster {
 	c := &keyCluster{t: t, name: "test-" + node.NewID().Short(), modes: make([]string, 3)}
 	for i := range 3 {
@@ -75,7 +76,7 @@ func (c *keyCluster) keyFile(i int) string {
 	return filepath.Join(filepath.Dir(c.agents[i].file), "keys")
 }
 
-// write writes the file of one agent; without a mode it names no keys.
+// write writes one agent's configuration. If mode is empty, it has no key file.
 func (c *keyCluster) write(i int, mode string) {
 	f, rest := c.agents[i], ""
 	if mode != "" {
@@ -102,7 +103,7 @@ interval = "1s"
 %s`, c.name, i+1, f.dir, rest))
 }
 
-// watch looks until the context ends whether each agent knows all, and none of them as silent.
+// watch checks until the context ends that every agent knows all nodes and considers none silent.
 func (c *keyCluster) watch(ctx context.Context) {
 	for tick := time.NewTicker(10 * time.Millisecond); ctx.Err() == nil; {
 		if err := c.together(); err != nil {
@@ -115,18 +116,19 @@ func (c *keyCluster) watch(ctx context.Context) {
 	}
 }
 
-// patience is more than a loaded machine makes a beat late, and far less than the hour for which a silent node is listed.
+// patience is longer than a beat's delay on a busy machine, and much shorter than the hour for
+// which a silent node stays listed.
 const patience = 8 * time.Second
 
 func (c *keyCluster) together() error {
 	for _, f := range c.agents {
 		s := f.Snapshot()
 		if len(s.Nodes) != len(c.agents) {
-			return fmt.Errorf("%s knows %d nodes", f.url, len(s.Nodes))
+			return fmt.Errorf("%s knows only %d nodes", f.url, len(s.Nodes))
 		}
 		for _, n := range s.Nodes {
 			if age := n.Age(time.Now()); n.ID != s.Self && age > patience {
-				return fmt.Errorf("%s has not heard %s for %v", f.url, n.Name, age)
+				return fmt.Errorf("%s has had no beat from %s for %v", f.url, n.Name, age)
 			}
 		}
 	}
@@ -144,7 +146,7 @@ func (c *keyCluster) load(ctx context.Context) {
 	}
 }
 
-// step runs a part of the test; after one that failed no other is run.
+// step runs one part of the test, unless an earlier one has failed.
 func (c *keyCluster) step(name string, f func()) {
 	whole := c.t
 	defer func() { c.t = whole }()
@@ -164,7 +166,7 @@ func (c *keyCluster) eventually(holds func() error) {
 	lab.Eventually(c.t, 15*time.Second, holds)
 }
 
-// mode gives one agent another mode, or for "" no keys, and has it reload.
+// mode sets one agent's key mode, or removes its keys if mode is "", and reloads it.
 func (c *keyCluster) mode(i int, mode string) {
 	c.t.Helper()
 	c.write(i, mode)
@@ -173,7 +175,7 @@ func (c *keyCluster) mode(i int, mode string) {
 	}
 }
 
-// keys gives one agent another key file, which it must notice by itself.
+// keys replaces one agent's key file. The agent must notice this without a reload.
 func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	c.t.Helper()
 	replaceFile(c.t, c.keyFile(i), keyText(keys...))
@@ -185,7 +187,7 @@ func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	})
 }
 
-// says waits until all of the given agents sum up the keys in that way, and some more requests were served.
+// says waits until the given agents show the wanted key summary and more requests have been served.
 func (c *keyCluster) says(want string, agents ...int) {
 	c.t.Helper()
 	c.eventually(func() error {
@@ -195,7 +197,7 @@ func (c *keyCluster) says(want string, agents ...int) {
 				got = strings.Join(v.Keys.Summary, "; ")
 			}
 			if got != want {
-				return fmt.Errorf("www%d says %q, want %q", i+1, got, want)
+				return fmt.Errorf("www%d reports %q, want %q", i+1, got, want)
 			}
 		}
 		return nil
@@ -208,11 +210,11 @@ func (c *keyCluster) says(want string, agents ...int) {
 		return nil
 	})
 	if err := c.lost.Load(); err != nil {
-		c.t.Fatalf("when it says %q: %v", want, *err)
+		c.t.Fatalf("while waiting for %q: %v", want, *err)
 	}
 }
 
-// page returns all that one agent tells: the page, the same as JSON, the metrics, and the log.
+// page returns all of one agent's output: the status page, its JSON, the metrics and the log.
 func (c *keyCluster) page(i int) string {
 	c.t.Helper()
 	text := c.agents[i].logged()
@@ -236,8 +238,8 @@ func (c *keyCluster) metric(i int, line string) {
 	})
 }
 
-// hop sends a member a request in the name of the front, from the front's address, with the fields given, and returns the
-// status and how it refuses it.
+// hop sends a member a request with the given headers, posing as the load balancer and using its
+// address. It returns the status and the reason for a rejection.
 func (c *keyCluster) hop(fields string) (int, string) {
 	c.t.Helper()
 	addr := func(i int) string { return strings.TrimPrefix(c.agents[i].url, "http://") }
@@ -257,9 +259,10 @@ func (c *keyCluster) hop(fields string) (int, string) {
 	return res.StatusCode, res.Header.Get("Backhand-Refused")
 }
 
-// The first key of a cluster is rolled out, enforced, and replaced by a second one, without a beat that is dropped for its
-// seal; then that goes too. All the while no member is lost, and no request fails.
-func TestRotationOfKeys(t *testing.T) {
+// The cluster's first key is rolled out, enforced and replaced by a second one, without any beat
+// being dropped for its encryption. Then the second key is removed too. No member is lost and no
+// request fails at any time.
+func TestKeyRotation(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	c := startKeyCluster(t)
@@ -268,27 +271,28 @@ func TestRotationOfKeys(t *testing.T) {
 	c.rotate(one, two)
 	c.showNothing(one, two)
 	c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
-	for i, f := range c.agents { // its own last beat may be on its way back when an agent begins to seal
+	// An agent may receive its own last plain beat after it starts encrypting.
+	for i, f := range c.agents {
 		if n := f.gossip.Counters().Dropped[gossip.DropUnsealed]; n > 1 {
-			t.Errorf("www%d dropped %d beats that were not sealed", i+1, n)
+			t.Errorf("www%d dropped %d unencrypted beats, want at most 1", i+1, n)
 		}
 	}
 	c.rollBack()
 	c.end()
-	// A node that stops sealing is believed once it has sent a few beats without: see gossip.Unsealed.
+	// A node that stops encrypting is trusted again after a few plain beats. See gossip.Unsealed.
 	c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
 }
 
 // rollOut gives the cluster its first key.
 func (c *keyCluster) rollOut(one wire.Key) {
 	all := []int{0, 1, 2}
-	c.step("nobody has keys, and anybody at the front's address is believed", func() {
+	c.step("without keys, any client at the load balancer's address is trusted", func() {
 		c.says("nobody has keys", all...)
 		if status, _ := c.hop(""); status != http.StatusOK {
-			c.t.Errorf("a hop without proof gets %d", status)
+			c.t.Errorf("an unsigned hop got %d, want 200", status)
 		}
 	})
-	c.step("the first key is given to one after the other", func() {
+	c.step("each agent in turn gets the first key", func() {
 		for i := range all {
 			replaceFile(c.t, c.keyFile(i), keyText(one))
 			c.mode(i, "receive-only")
@@ -304,7 +308,7 @@ func (c *keyCluster) rollOut(one wire.Key) {
 		c.says(`all 3 nodes have key 1: you can set key_mode = "permissive"`, all...)
 		c.metric(0, "backhand_nodes_unsealed 3")
 	})
-	c.step("one after the other seals", func() {
+	c.step("each agent in turn starts encrypting", func() {
 		c.mode(1, "permissive")
 		c.says("2 of 3 nodes still send unencrypted beats: www1, www3", 0, 1)
 		c.mode(0, "permissive")
@@ -313,17 +317,17 @@ func (c *keyCluster) rollOut(one wire.Key) {
 		c.mode(2, "permissive")
 		c.says(`all 3 nodes encrypt: you can set key_mode = "enforce"`, all...)
 		if status, _ := c.hop(""); status != http.StatusOK {
-			c.t.Errorf("a hop without proof gets %d", status)
+			c.t.Errorf("an unsigned hop got %d, want 200", status)
 		}
 	})
-	c.step("one after the other enforces it, and no hop is believed without a proof", func() {
+	c.step("each agent in turn enforces the key, and unsigned hops are rejected", func() {
 		for i := range all {
 			c.mode(i, "enforce")
 		}
 		c.says("all 3 nodes encrypt with key 1", all...)
 		for _, fields := range []string{"", "Backhand-Proof: v1 1 0 0 AAAAAAAAAAAAAAAAAAAAAA\r\n"} {
 			if status, refused := c.hop(fields); status != http.StatusMisdirectedRequest || refused != "hop" {
-				c.t.Errorf("a forged hop with %q gets %d %q", fields, status, refused)
+				c.t.Errorf("a forged hop with %q got %d %q, want 421 hop", fields, status, refused)
 			}
 		}
 		c.metric(1, `backhand_answered_total{reason="proof"} 2`)
@@ -343,7 +347,7 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 		c.keys(2, one, coming)
 		c.says("all 3 nodes have key 2: you can remove its receive-only mark", all...)
 	})
-	c.step("it seals", func() {
+	c.step("the second key encrypts", func() {
 		c.keys(0, one, two)
 		c.says("2 nodes still encrypt with key 1: www2, www3", all...)
 		c.keys(1, one, two)
@@ -353,7 +357,7 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 		c.says("all 3 nodes encrypt with key 2: you can remove key 1", all...)
 		c.metric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.agents[2].state.id))
 	})
-	c.step("the first one goes", func() {
+	c.step("the first key is removed", func() {
 		c.keys(0, two)
 		c.says("2 of 3 nodes still have key 1: www2, www3", 0)
 		c.keys(1, two)
@@ -363,10 +367,10 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 	})
 }
 
-// rollBack takes the last key, which is the second, away.
+// rollBack removes the remaining key, which is the second one.
 func (c *keyCluster) rollBack() {
 	all := []int{0, 1, 2}
-	c.step("the last one goes the way that the first one came", func() {
+	c.step("the last key is removed by reversing the rollout", func() {
 		for _, mode := range []string{"permissive", "receive-only", ""} {
 			for i := range all {
 				c.mode(i, mode)
@@ -379,7 +383,8 @@ func (c *keyCluster) rollBack() {
 	})
 }
 
-// droppedNothing checks that no beat was dropped for one of those reasons, and no response disbelieved.
+// droppedNothing checks that no beat was dropped for the given reasons and that no response was
+// distrusted.
 func (c *keyCluster) droppedNothing(reasons ...gossip.Reason) {
 	c.t.Helper()
 	for i, f := range c.agents {
@@ -390,19 +395,19 @@ func (c *keyCluster) droppedNothing(reasons ...gossip.Reason) {
 			}
 		}
 		if f.state.boot != f.state.bootNumber() || strings.Contains(f.logged(), "level=ERROR") {
-			c.t.Errorf("www%d was started anew, or complained:\n%s", i+1, f.logged())
+			c.t.Errorf("www%d restarted or logged an error:\n%s", i+1, f.logged())
 		}
 	}
 	c.metric(0, `backhand_unproved_total{route="/"} 0`)
 }
 
-// showNothing checks that no agent tells a secret to anybody.
+// showNothing checks that no agent reveals a secret.
 func (c *keyCluster) showNothing(keys ...wire.Key) {
 	c.t.Helper()
 	for i := range c.agents {
 		text := c.page(i)
 		if !strings.Contains(text, "all 3 nodes encrypt with key 2") {
-			c.t.Errorf("the page of www%d does not sum up the keys", i+1)
+			c.t.Errorf("the status page of www%d lacks the key summary", i+1)
 		}
 		for _, k := range keys {
 			inJSON, _ := json.Marshal(k.Secret)

@@ -28,7 +28,7 @@ func keyText(keys ...wire.Key) string {
 	return text.String()
 }
 
-// replaceFile replaces a file as careful programs do: whole.
+// replaceFile replaces a file atomically.
 func replaceFile(t *testing.T, file, text string) {
 	t.Helper()
 	if err := renameio.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -47,21 +47,21 @@ func TestKeyFileWatcher(t *testing.T) {
 		name  string
 		looks []look
 	}{
-		{"once when it has been there for two looks, and then no more", []look{{"f", a, false}, {"f", a, true}, {"f", a, false}, {"f", a, false}}},
-		{"when it has changed and rests", []look{{"f", a, false}, {"f", a, true}, {"f", b, false}, {"f", b, true}, {"f", b, false}}},
-		{"not as long as somebody writes it", []look{{"f", a, false}, {"f", b, false}, {"f", a, false}, {"f", b, false}, {"f", b, true}}},
-		{"not when it is as it was again", []look{{"f", a, false}, {"f", a, true}, {"f", b, false}, {"f", a, false}, {"f", a, false}}},
-		{"once when it is gone, and when it is back", []look{
+		{"reads a file once, after two polls", []look{{"f", a, false}, {"f", a, true}, {"f", a, false}, {"f", a, false}}},
+		{"reads a changed file once it is stable", []look{{"f", a, false}, {"f", a, true}, {"f", b, false}, {"f", b, true}, {"f", b, false}}},
+		{"does not read a file that is still being written", []look{{"f", a, false}, {"f", b, false}, {"f", a, false}, {"f", b, false}, {"f", b, true}}},
+		{"does not read a file that has changed back", []look{{"f", a, false}, {"f", a, true}, {"f", b, false}, {"f", a, false}, {"f", a, false}}},
+		{"reads once when the file is removed and once when it returns", []look{
 			{"f", a, false}, {"f", a, true}, {"f", gone, false}, {"f", gone, true}, {"f", gone, false}, {"f", a, false}, {"f", a, true},
 		}},
-		{"another one from the beginning", []look{{"f", a, false}, {"f", a, true}, {"g", a, false}, {"g", a, true}}},
-		{"not if there is none", []look{{"", gone, false}, {"", gone, false}, {"", gone, false}}},
+		{"starts over for another path", []look{{"f", a, false}, {"f", a, true}, {"g", a, false}, {"g", a, true}}},
+		{"does not read without a path", []look{{"", gone, false}, {"", gone, false}, {"", gone, false}}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			var w keyFileWatcher
 			for i, l := range row.looks {
 				if got := w.shouldRead(l.file, l.now); got != l.want {
-					t.Errorf("look %d: got %v", i+1, got)
+					t.Errorf("poll %d: shouldRead = %v", i+1, got)
 				}
 			}
 		})
@@ -77,9 +77,9 @@ func TestUnauthenticated(t *testing.T) {
 	}{
 		{"without keys", "10.58.4.1:80", 0, true},
 		{"without keys on loopback, as in the demo", "127.0.0.1:80", 0, false},
-		{"as long as keys are not enforced", "10.58.4.1:80", wire.ReceiveOnly, true},
-		{"as long as keys are not enforced by all", "10.58.4.1:80", wire.Permissive, true},
-		{"no more once they are", "10.58.4.1:80", wire.Enforce, false},
+		{"keys in receive-only mode", "10.58.4.1:80", wire.ReceiveOnly, true},
+		{"keys in permissive mode", "10.58.4.1:80", wire.Permissive, true},
+		{"enforced keys", "10.58.4.1:80", wire.Enforce, false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			cfg := &config.Config{Cluster: "web"}
@@ -102,7 +102,7 @@ func TestUnauthenticated(t *testing.T) {
 func TestStatFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys")
 	if s := statFile(file); s.statErr == "" {
-		t.Errorf("a file that is not there has the stamp %+v", s)
+		t.Errorf("a missing file has the stamp %+v, want an error", s)
 	}
 	last := statFile(file)
 	for _, change := range []struct {
@@ -111,7 +111,7 @@ func TestStatFile(t *testing.T) {
 	}{
 		{"made", func() error { return os.WriteFile(file, []byte("1"), 0o600) }},
 		{"longer", func() error { return os.WriteFile(file, []byte("12"), 0o600) }},
-		{"replaced by one that looks alike", func() error { return renameio.WriteFile(file, []byte("34"), 0o600) }},
+		{"replaced by a similar file", func() error { return renameio.WriteFile(file, []byte("34"), 0o600) }},
 	} {
 		if err := change.do(); err != nil {
 			t.Fatal(err)
@@ -151,7 +151,8 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 			return nil
 		})
 	}
-	ofKeys := func() []status.Finding { // a reload that fails for them is told of besides
+	// A reload that fails because of the keys has a separate finding.
+	ofKeys := func() []status.Finding {
 		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != findingKeys })
 	}
 	found := func(want int) {
@@ -168,7 +169,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	replaceFile(t, file, keyText(first, second))
 	holds("enforce[1 2]1")
 
-	t.Run("one that is broken changes nothing, and is said once", func(t *testing.T) {
+	t.Run("an invalid file changes nothing and is logged once", func(t *testing.T) {
 		replaceFile(t, file, keyText(first, second)+"3 secret\n")
 		found(1)
 		text := ofKeys()[0].Text
@@ -177,13 +178,13 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		}
 		holds("enforce[1 2]1")
 		if n := strings.Count(f.logged(), "keeping the previous keys"); n != 1 {
-			t.Errorf("said %d times", n)
+			t.Errorf("logged %d times, want once", n)
 		}
 		if err := f.client().Do(t.Context(), "reload"); err == nil || !strings.Contains(err.Error(), "/keys:3: ") {
-			t.Errorf("a reload says %v", err)
+			t.Errorf("reload: got %v, want an error on line 3 of the key file", err)
 		}
 	})
-	t.Run("so does one in which no key may seal", func(t *testing.T) {
+	t.Run("a file with only receive-only keys changes nothing", func(t *testing.T) {
 		replaceFile(t, file, keyText(second))
 		f.eventually(func() error {
 			if got := ofKeys(); len(got) != 1 || !strings.Contains(got[0].Text, "all keys are receive-only") {
@@ -193,7 +194,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		})
 		holds("enforce[1 2]1")
 	})
-	t.Run("one that is gone too", func(t *testing.T) {
+	t.Run("a missing file changes nothing", func(t *testing.T) {
 		if err := os.Remove(file); err != nil {
 			t.Fatal(err)
 		}
@@ -205,12 +206,12 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 		})
 		holds("enforce[1 2]1")
 	})
-	t.Run("one with the old keys again ends that", func(t *testing.T) {
+	t.Run("restoring the old keys clears the finding", func(t *testing.T) {
 		replaceFile(t, file, keyText(first, second))
 		found(0)
 		holds("enforce[1 2]1")
 	})
-	t.Run("a reload need not wait for the next look", func(t *testing.T) {
+	t.Run("a reload does not wait for the next poll", func(t *testing.T) {
 		second.ReceiveOnly = false
 		replaceFile(t, file, keyText(first, second))
 		f.write("{head}[gossip]\nkeys = \"" + file + "\"\nkey_mode = \"permissive\"\n" + farm)
@@ -218,10 +219,10 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprint(f.keys.ring.Load()); got != "2 keys, mode permissive, sending with key 2" {
-			t.Errorf("the keys are %s", got)
+			t.Errorf("got %s, want 2 keys, sending with key 2", got)
 		}
 	})
-	t.Run("the last key can go", func(t *testing.T) {
+	t.Run("the last key can be removed", func(t *testing.T) {
 		f.write("{head}" + farm)
 		if err := f.Reload(); err != nil {
 			t.Fatal(err)
@@ -240,8 +241,9 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	}
 }
 
-// Keys that come to one host alone, as the first ones or by another file of keys, take nothing from the site: they wait until the
-// others have them, or until somebody who has read whom it concerns says so.
+// A key change on a single host, whether its first keys or a new key file, must not cut it off from
+// the cluster. The change waits until the other hosts have the keys, or until an operator who has
+// seen the affected hosts forces it.
 func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 	t.Parallel()
 	c := startKeyCluster(t)
@@ -258,7 +260,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 		})
 	}
 	const lost = "these keys would cut this agent off from other agents: www1, www3; " + keyRolloutAdvice
-	c.step("the first key in the mode that keys have by themselves", func() {
+	c.step("the first key in the default mode", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one))
 		c.write(1, "enforce")
 		cfg, err := config.Load(host.file, candidacy.Builtin(), config.ForRun())
@@ -266,20 +268,20 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		if text, err := host.client().CutOff(c.t.Context(), cfg); err != nil || !strings.Contains(text, lost) {
-			c.t.Errorf("who asks before is told %q, %v", text, err)
+			c.t.Errorf("CutOff = %q, %v, want the hosts that would be lost", text, err)
 		}
 		for name, reload := range map[string]func() error{
 			"a signal":  host.Reload,
 			"a command": func() error { return host.client().Reload(c.t.Context(), false) },
 		} {
 			if err := reload(); err == nil || !strings.Contains(err.Error(), lost) {
-				c.t.Errorf("a reload by %s says %v", name, err)
+				c.t.Errorf("reload by %s: got %v, want the hosts that would be lost", name, err)
 			}
 		}
 		finds(findingReload, lost)
 		c.says("nobody has keys", all...)
 	})
-	c.step("step by step, as it says", func() {
+	c.step("step by step, as the error advises", func() {
 		for _, mode := range []string{"receive-only", "permissive", "enforce"} {
 			for i := range all {
 				replaceFile(c.t, c.keyFile(i), keyText(one))
@@ -291,7 +293,7 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 			}[mode], all...)
 		}
 	})
-	c.step("a key file that seals with what the others lack, until they have it", func() {
+	c.step("a new sending key waits until the other hosts have it", func() {
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
 		finds(findingKeys, lost)
 		c.says("all 3 nodes encrypt with key 1", all...)
@@ -302,10 +304,10 @@ func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 		c.says("2 nodes still encrypt with key 1: www1, www3", all...)
 	})
 	c.end()
-	c.step("somebody says that it shall be done", func() {
+	c.step("an operator forces the change", func() {
 		c.write(1, "")
 		if err := host.client().Reload(c.t.Context(), false); err == nil {
-			c.t.Error("it is done without asking")
+			c.t.Error("the reload succeeded without force")
 		}
 		if err := host.client().Reload(c.t.Context(), true); err != nil || host.keys.ring.Load() != nil {
 			c.t.Errorf("%v; the keys are %v", err, host.keys.ring.Load())

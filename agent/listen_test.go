@@ -22,18 +22,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// serving is a file of an agent that serves its origin, with more behind it.
+// serving returns the configuration of an agent that serves its origin, followed by more settings.
 func serving(o *httptest.Server, more string) string {
 	return "{head}\n" + more + "\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n"
 }
 
-// reload writes the file and has it taken over.
+// reload writes the configuration file and reloads it.
 func (f *fixture) reload(text string) error {
 	f.write(text)
 	return f.Reload()
 }
 
-// talk sends a text over a connection and returns the response, of which the body is read.
+// talk sends text on a connection and returns the response and its body.
 func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, error) {
 	t.Helper()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
@@ -49,7 +49,7 @@ func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, err
 	return res, string(body), err
 }
 
-// asking returns the head of a request.
+// asking returns the request line and headers of a request.
 func asking(fields ...string) string {
 	return "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
 }
@@ -64,7 +64,7 @@ func dial(t *testing.T, network, addr string) net.Conn {
 	return conn
 }
 
-// secured returns a listener with certificates, by the names of their files.
+// secured returns a [[listen]] table with the named certificate files.
 func secured(addr, dir string, names ...string) string {
 	text := fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [\n", addr)
 	for _, n := range names {
@@ -84,7 +84,8 @@ func TestTLSListener(t *testing.T) {
 	t.Cleanup(o.Close)
 	text := serving(o, secured(addr, dir, "www", "shop"))
 	f := start(t, text, Options{})
-	// ask makes a new connection and returns the certificate's number, the protocol, and what the origin saw.
+	// ask opens a new connection and returns the certificate's serial number, the protocol and what
+	// the origin saw.
 	ask := func(name string, http2 bool) (serial int64, proto, body string, err error) {
 		p := new(http.Protocols)
 		p.SetHTTP1(!http2)
@@ -115,7 +116,7 @@ func TestTLSListener(t *testing.T) {
 	asks("127.0.0.1", false, "1 HTTP/1.1 https 127.0.0.1")
 	asks("www.test", true, "1 HTTP/2.0 https www.test")
 	if _, body := f.get("/"); !strings.HasPrefix(body, "http ") {
-		t.Errorf("the plain listener beside it: %q", body)
+		t.Errorf("the plain listener returned %q, want http", body)
 	}
 
 	open := tls.Client(dial(t, "tcp", addr), &tls.Config{RootCAs: a.Pool(), ServerName: "www.test"})
@@ -123,7 +124,7 @@ func TestTLSListener(t *testing.T) {
 		t.Fatalf("got %q, %v", body, err)
 	}
 	a.Write(t, dir, "www", 3, "www.test")
-	if err := f.Reload(); err != nil { // the file is the same, what it names is not
+	if err := f.Reload(); err != nil { // only the certificate files have changed
 		t.Fatal(err)
 	}
 	asks("www.test", false, "3 HTTP/1.1 https www.test")
@@ -135,7 +136,7 @@ func TestTLSListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := f.Reload(); err != nil || !strings.Contains(f.logged(), "no RSA, ECDSA or Ed25519 private key") {
-		t.Errorf("a key that is broken gives %v, and is not in the log", err)
+		t.Errorf("invalid key: got reload error %v, want none and a log message", err)
 	}
 	asks("www.test", false, "3 HTTP/1.1 https www.test")
 
@@ -171,18 +172,18 @@ func TestUnixListener(t *testing.T) {
 	}
 	mode(0o600)
 	if _, body, err := talk(t, conn, asking()); err != nil || !strings.HasPrefix(body, "o1") {
-		t.Errorf("after the reload the connection gave %q, %v", body, err)
+		t.Errorf("after the reload, the connection returned %q, %v", body, err)
 	}
-	second := start(t, serving(o, listen), Options{}) // it serves at its other address
+	second := start(t, serving(o, listen), Options{}) // it still serves on its other address
 	if found := second.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
-		t.Errorf("a second agent there says %+v", found)
+		t.Errorf("a second agent on the socket has the findings %+v, want \"another process is listening\"", found)
 	}
 	f.stop()
 	if err := f.ended(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the socket after the end: %v", err)
+		t.Errorf("the socket remains after shutdown: %v", err)
 	}
 }
 
@@ -200,18 +201,18 @@ func TestProxyProtocolIn(t *testing.T) {
 	}
 	plain := strings.TrimPrefix(f.url, "http://")
 	if res, body, err := talk(t, dial(t, "tcp", plain), header+asking()); err == nil && res.StatusCode == 200 {
-		t.Errorf("with a header where none is expected the origin saw %q", body)
+		t.Errorf("with an unexpected PROXY header, the origin saw %q", body)
 	}
 	if err := f.reload(serving(o, "[[listen]]\naddress = \""+addr+"\"\n")); err != nil {
 		t.Fatal(err)
 	}
 	if _, body, err := talk(t, dial(t, "tcp", addr), asking()); err != nil || body != "o1 127.0.0.1" {
-		t.Errorf("once none is expected any more the origin saw %q, %v", body, err)
+		t.Errorf("after disabling the PROXY protocol, the origin saw %q, %v", body, err)
 	}
 }
 
-// A hop that is believed at one listener is not at another one of the same agent, where strangers come in.
-func TestNoHopsWhereThereAreNoPeers(t *testing.T) {
+// A hop that one listener trusts is not trusted on the same agent's public listener.
+func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
 	gossip := func(name, addr, rest string) string {
@@ -243,7 +244,8 @@ func TestNoHopsWhereThereAreNoPeers(t *testing.T) {
 		}
 		return fmt.Sprint(res.StatusCode, " ", body)
 	}
-	member.eventually(func() error { // the peer must have been heard; the hop comes from 127.0.0.1, its address
+	// Wait until the peer is known; the hop comes from its address, 127.0.0.1.
+	member.eventually(func() error {
 		if got := ask(inside, hop); got != "200 o1 192.0.2.7" {
 			return fmt.Errorf("inside: %s", got)
 		}
@@ -253,7 +255,7 @@ func TestNoHopsWhereThereAreNoPeers(t *testing.T) {
 		t.Errorf("outside a hop got %s, want 421", got)
 	}
 	if got := ask(outside); got != "200 o1 127.0.0.1" {
-		t.Errorf("outside a client got %s", got)
+		t.Errorf("on the public listener: got %s, want 200 o1 127.0.0.1", got)
 	}
 }
 
@@ -267,7 +269,7 @@ func TestOverlappingListeners(t *testing.T) {
 		t.Helper()
 		_, body, err := get("http://" + addr + ":" + p + "/")
 		if got := err == nil && strings.HasPrefix(body, "o1"); got != want {
-			t.Errorf("%s answers %v, want %v: %q, %v", addr, got, want, body, err)
+			t.Errorf("%s responds: %v, want %v: %q, %v", addr, got, want, body, err)
 		}
 	}
 	answers("127.0.0.2", true)
@@ -281,14 +283,15 @@ func TestOverlappingListeners(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The wide one cannot be opened beside the other process's. The narrow one, closed for a try, must come back.
+	// The wildcard listener conflicts with the other process's port. The specific listener, which
+	// was closed for the attempt, must be reopened.
 	if err := f.reload(listen("0.0.0.0")); err == nil || !strings.Contains(err.Error(), "the port is in use") {
 		t.Errorf("got %v", err)
 	}
 	answers("127.0.0.2", true)
 	answers("127.0.0.3", false)
 	if _, body, err := talk(t, kept, asking()); err != nil || !strings.HasPrefix(body, "o1") {
-		t.Errorf("a connection of before: %q, %v", body, err)
+		t.Errorf("an existing connection: %q, %v", body, err)
 	}
 	other.Close()
 

@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// described is a file with what this node says of itself; %s is further keys of [node].
+// described is a configuration with this node's description. %s is for further [node] settings.
 const described = `cluster = "test"
 [node]
 name = "www1"
@@ -61,7 +61,7 @@ func TestConfigReachesTheBeat(t *testing.T) {
 	f.eventually(func() error {
 		n := f.Snapshot().Node(f.state.id)
 		if len(n.Labels) > 0 || n.Stats.Speed != f.cpuSpeed || n.Zone != "" {
-			return fmt.Errorf("after a reload without them: %q %v, speed %v", n.Zone, n.Labels, n.Stats.Speed)
+			return fmt.Errorf("after removing the settings: got zone %q, labels %v and speed %v, want the defaults", n.Zone, n.Labels, n.Stats.Speed)
 		}
 		return nil
 	})
@@ -87,7 +87,7 @@ func TestConfigReachesTheSnapshot(t *testing.T) {
 		t.Errorf("prepared for the farm are %v, want its one chain", farm.Prepared)
 	}
 	if got := route[0].ProxyRoute().ErrorOn; len(got) != 1 || got[0] != 503 {
-		t.Errorf("error_on is %v", got)
+		t.Errorf("error_on = %v, want [503]", got)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	}
 	now := time.Now()
 	if n := f.describeSelf(now); n.Services[0].Mu != 0 {
-		t.Errorf("Mu is %v while nobody has served anything", n.Services[0].Mu)
+		t.Errorf("Mu = %v before any request, want 0", n.Services[0].Mu)
 	}
 	peer := &node.Node{
 		ID: node.NewID(), Name: "www2", Addr: netip.MustParseAddrPort("10.58.4.2:80"), State: node.Up, Heard: now,
@@ -111,10 +111,11 @@ func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	if n := f.describeSelf(now); n.Services[0].Mu != 20 {
 		t.Errorf("Mu is %v, want that of the others until something is known", n.Services[0].Mu)
 	}
-	f.run() // and ends
+	f.run() // and stops
 }
 
-// A speed that was measured by the clock of a busy host is measured anew, once; one that was right stays.
+// A CPU speed that was measured by wall clock on a busy host is remeasured once. An accurate one is
+// kept.
 func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {
@@ -134,9 +135,9 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 		kept        float64
 		byCPU, anew bool
 	}{
-		{"a hundredth, by the clock", right / 100, false, true},
-		{"right, by the clock", right * 0.9, false, false},
-		{"by the time of the CPU", right / 100, true, false},
+		{"100 times too low, by wall clock", right / 100, false, true},
+		{"accurate, by wall clock", right * 0.9, false, false},
+		{"measured by CPU time", right / 100, true, false},
 	} {
 		if err := os.WriteFile(filepath.Join(dir, "speed"), []byte(strconv.FormatFloat(row.kept, 'f', 1, 64)), 0o600); err != nil {
 			t.Fatal(err)
@@ -148,7 +149,7 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 		}
 		got := start()
 		if anew := math.Abs(got-row.kept) > 0.1; anew != row.anew || math.Abs(start()-got) > 0.1 {
-			t.Errorf("%s: of %.1f comes %.1f, and then another one", row.what, row.kept, got)
+			t.Errorf("%s: the stored speed %.1f became %.1f, or changed again on the next start", row.what, row.kept, got)
 		}
 	}
 }
@@ -162,6 +163,6 @@ func TestUnreadableHostMetricsFinding(t *testing.T) {
 	}
 	a.reportSampleError(nil, time.Now())
 	if list := a.problems.List(time.Now()); len(list) != 0 {
-		t.Errorf("well again, and findings %+v", list)
+		t.Errorf("findings remain after recovery: %+v", list)
 	}
 }

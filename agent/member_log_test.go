@@ -46,7 +46,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 		p := node.Parts{Taken: now, Live: node.NewLiveSet()}
 		for i, state := range states {
 			if state == node.Leaving {
-				continue // it is not listed any more
+				continue // no longer listed
 			}
 			p.Nodes = append(p.Nodes, &node.Node{
 				ID: node.ID{byte(i + 1)}, Name: fmt.Sprintf("www%02d", i), State: state, Interval: time.Second, Heard: now,
@@ -64,7 +64,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 	}
 	check(0, "")
 	states[7] = node.Draining
-	check(500*time.Millisecond, "") // it is not time yet
+	check(500*time.Millisecond, "") // too early
 	check(time.Second, `level=INFO msg="members became unavailable" out="web/www07: draining"`)
 	check(2*time.Second, "")
 	states[7], states[8] = node.Up, node.Draining
@@ -77,7 +77,7 @@ func TestAvailabilityChangesAreLogged(t *testing.T) {
 		states[i] = node.Draining
 	}
 	if got := said(65 * time.Second); strings.Count(got, "\n") != 0 || !strings.HasSuffix(got, `web/www27: draining; and 72 more"`) {
-		t.Errorf("of eighty at once:\n%s", got)
+		t.Errorf("80 changes at once: want one truncated line, got:\n%s", got)
 	}
 	states[8] = node.Draining // unavailable when first seen
 	check(66*time.Second, "")

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A physical whose URL has a path is told so wherever somebody is told of it, and gets its requests below it; its check is asked
-// for as it is written.
+// The path in a static server's URL appears wherever the server is reported, and is prepended to
+// its requests. The health check path is used as written.
 func TestMemberWithAPathInItsURL(t *testing.T) {
 	var checked atomic.Pointer[string]
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -36,19 +36,19 @@ func TestMemberWithAPathInItsURL(t *testing.T) {
 		}
 		location, cookie := res.Header.Get("Location"), res.Header.Get("Set-Cookie")
 		if body != want || location != "/next?page=2" || cookie != "a=b; Path=/shop" {
-			t.Errorf("%s is answered by %d %q, Location %q, cookie %q; want %q", path, res.StatusCode, body, location, cookie, want)
+			t.Errorf("%s returned %d %q, Location %q, cookie %q; want %q", path, res.StatusCode, body, location, cookie, want)
 		}
 	}
 	if got := a.good("/athena/balance?web,f=url"); got != app.URL+"/app\n" {
-		t.Errorf("chosen is %q", got)
+		t.Errorf("the query returned %q, want the URL with its path", got)
 	}
 	a.says(phys(`h=app01,f="%a\n"`), app.URL+"/app\n")
 	a.eventually(func() error {
 		switch asked := checked.Load(); {
 		case asked == nil:
-			return errors.New("nobody checks")
+			return errors.New("no health check has arrived")
 		case *asked != "/health":
-			return fmt.Errorf("the check asked for %s", *asked)
+			return fmt.Errorf("the health check requested %s, want /health", *asked)
 		}
 		return nil
 	})

@@ -23,7 +23,7 @@ func chainOf(t *testing.T, steps ...string) *candidacy.Chain {
 	return c
 }
 
-// aheadNode is a node that serves farms and was heard that long ago.
+// aheadNode returns a node that serves the farms and whose last beat has the given age.
 func aheadNode(n byte, now time.Time, silent time.Duration, farms ...string) *node.Node {
 	out := &node.Node{
 		ID: node.ID{n}, Name: fmt.Sprintf("www%d", n), Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
@@ -46,40 +46,40 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 	for _, row := range []struct {
 		what  string
 		farms []node.FarmInfo
-		web   time.Duration // for which the only node of web is silent
+		web   time.Duration // how long the only node of web has been silent
 		want  []string
 	}{
-		{"somebody is left of its own farm", []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: toFarm("spare")}}}, 0, []string{"web"}},
+		{"the farm has a member", []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: toFarm("spare")}}}, 0, []string{"web"}},
 		{
-			"nobody of it was heard lately",
+			"all members are silent",
 			[]node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: toFarm("spare")}}},
 			time.Minute,
 			[]string{"spare", "web"},
 		},
 		{
-			"it is off", []node.FarmInfo{{
+			"the farm is off", []node.FarmInfo{{
 				Name: "web", Standing: node.Standing{Off: true}, Forwards: node.Forwards{Off: toFarm("spare"), Down: toFarm("other")},
 			}}, 0, []string{"spare", "web"},
 		},
 		{
-			"it leads to a farm that leads on", []node.FarmInfo{
+			"the fallback has a fallback", []node.FarmInfo{
 				{Name: "web", Standing: node.Standing{Down: true}, Forwards: node.Forwards{Down: toFarm("empty")}},
 				{Name: "empty", Forwards: node.Forwards{Down: toFarm("spare")}},
 			}, 0, []string{"empty", "spare", "web"},
 		},
 		{
-			"they lead in a circle", []node.FarmInfo{
+			"the fallbacks form a cycle", []node.FarmInfo{
 				{Name: "web", Standing: node.Standing{Down: true}, Forwards: node.Forwards{Down: toFarm("empty")}},
 				{Name: "empty", Forwards: node.Forwards{Down: toFarm("web")}},
 			}, 0, []string{"empty", "web"},
 		},
 		{
-			"it leads to nobody", []node.FarmInfo{{
+			"the fallback has no members", []node.FarmInfo{{
 				Name: "web", Standing: node.Standing{Down: true}, Forwards: node.Forwards{Down: toFarm("unknown")},
 			}}, 0, []string{"web"},
 		},
 		{
-			"it leads to a URL", []node.FarmInfo{{
+			"the fallback is a URL", []node.FarmInfo{{
 				Name: "web", Standing: node.Standing{Down: true}, Forwards: node.Forwards{Down: node.Forward{URL: &url.URL{Scheme: "http", Host: "a"}}},
 			}}, 0, []string{"web"},
 		},
@@ -123,12 +123,12 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 	for _, row := range []struct {
 		what string
 		cfg  config.Config
-		want []string // nil: all nodes
+		want []string // nil means all nodes
 	}{
-		{"a route with its forwards", config.Config{Route: route}, []string{"last", "member", "spare", "unknown", "web"}},
+		{"a route and its fallbacks", config.Config{Route: route}, []string{"last", "member", "spare", "unknown", "web"}},
 		{"all nodes, which cookies may name", config.Config{Route: route, Cookie: new(config.Cookie)}, nil},
 		{
-			"farms of which programs ask, with their forwards", config.Config{
+			"farms of the Athena API and their fallbacks", config.Config{
 				Athena: athena, Serve: []config.Serve{{Farm: "asked"}}, Farm: []config.Farm{{Name: "last", Chain: subset}},
 			}, []string{"asked", "last", "member", "spare", "unknown", "web"},
 		},
@@ -138,7 +138,7 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 			}, []string{"jobs"},
 		},
 		{"a farm of nodes whose chain may look at all of them", config.Config{Athena: athena, Farm: []config.Farm{{Name: "last", Chain: all}}}, nil},
-		{"farms that nobody can ask for", config.Config{Farm: []config.Farm{{Name: "last", Chain: all}}}, []string{}},
+		{"farms that cannot be queried", config.Config{Farm: []config.Farm{{Name: "last", Chain: all}}}, []string{}},
 	} {
 		f := gossipFocus(&row.cfg, s, node.ID{9})
 		if f.All != (row.want == nil) {

@@ -54,7 +54,7 @@ func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 	spoil("shop")
 	a.Write(t, dir, "www", 11, "www.test")
 	if err := f.Reload(); err != nil {
-		t.Fatalf("one of two is broken: %v", err)
+		t.Fatalf("reload with one of two certificates invalid: %v", err)
 	}
 	if err := errors.Join(serves(addr, "www.test", 11), serves(addr, "shop.test", 2), finds(true)); err != nil {
 		t.Error(err)
@@ -64,7 +64,7 @@ func TestInvalidCertificateAmongValidOnes(t *testing.T) {
 
 	spoil("alone")
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "alone.pem") {
-		t.Errorf("a reload without the only certificate of a listener gives %v", err)
+		t.Errorf("reload without a listener's only certificate: got %v, want an error about alone.pem", err)
 	}
 	if err := serves(alone, "alone.test", 3); err != nil {
 		t.Error(err)
@@ -97,7 +97,7 @@ func found(right bool, all []status.Finding) error {
 	if right {
 		return nil
 	}
-	return fmt.Errorf("it finds %+v", all)
+	return fmt.Errorf("unexpected findings: %+v", all)
 }
 
 func TestReloadRejectsMissingAddress(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 	"backhand/agent/internal/dnscache"
 )
 
-// An origin that expects the PROXY protocol would refuse a check without it. What is not the origin gets no header.
+// An origin that expects the PROXY protocol would reject a health check without it. Other servers
+// get no PROXY header.
 func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 	origin, other := listenOn(t, "tcp", "127.0.0.1:0"), listenOn(t, "tcp", "127.0.0.1:0")
 	serve := config.Serve{Origin: &url.URL{Scheme: "http", Host: origin.Addr().String()}}
@@ -68,26 +69,26 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 			s.service(time.Now(), nil, log)
 		}
 		if strings.Count(out.String(), "\n") > 1 {
-			t.Errorf("said more than once:\n%s", &out)
+			t.Errorf("logged more than once:\n%s", &out)
 		}
 		return out.String()
 	}
 	if got := said(); got != "" {
-		t.Errorf("before the first check: %s", got)
+		t.Errorf("before the first check: got %s, want no log", got)
 	}
 	s.origin.Probe(t.Context())
 	if got := said(); got != "" {
-		t.Errorf("of an origin that is up: %s", got)
+		t.Errorf("healthy origin: got %s, want no log", got)
 	}
 	s.origin.NoteConnectFailure()
 	if got := said(); !strings.Contains(got, "the origin is down") || !strings.Contains(got, "farm=web") ||
 		!strings.Contains(got, "failed for a request") {
-		t.Errorf("of an origin that went down: %q", got)
+		t.Errorf("origin went down: unexpected log %q", got)
 	}
 	for range 2 {
 		s.origin.Probe(t.Context())
 	}
 	if got := said(); !strings.Contains(got, "recovered") || !strings.Contains(got, "the origin is down") {
-		t.Errorf("of one that is back: %q", got)
+		t.Errorf("origin recovered: unexpected log %q", got)
 	}
 }

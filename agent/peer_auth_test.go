@@ -12,7 +12,7 @@ import (
 	"backhand/proxy"
 )
 
-// prover returns the proof of an agent with those keys, or none, that knows one node.
+// prover returns the hop signer of an agent that has the given keys, if any, and knows one node.
 func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *hopAuthenticator {
 	t.Helper()
 	var ring atomic.Pointer[wire.Keyring]
@@ -46,33 +46,33 @@ func TestHopSignatureBetweenAgents(t *testing.T) {
 		name     string
 		from, to *hopAuthenticator
 		change   func(c *proxy.Claim)
-		want     string // in the error; "" if there is none
+		want     string // part of the error, or "" for none
 	}{
-		{"what was signed is believed", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"ten beats on the way, or lost, are borne", prover(t, wire.Enforce, at(7, 110), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"so are ten that the sender did not know yet", prover(t, wire.Enforce, at(7, 90), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"so are all that were lost while the network was parted", prover(t, wire.Enforce, at(7, 5000), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
-		{"not so what was recorded eleven beats ago", prover(t, wire.Enforce, at(7, 89), key), prover(t, wire.Enforce, at(7, 100), key), nil, "refers to beat 89"},
-		{"nor what is of the start before", prover(t, wire.Enforce, at(6, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "different runs"},
+		{"a valid signature is accepted", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"ten delayed or lost beats are tolerated", prover(t, wire.Enforce, at(7, 110), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"ten beats that the sender had not yet seen are tolerated", prover(t, wire.Enforce, at(7, 90), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"beats lost during a partition are tolerated", prover(t, wire.Enforce, at(7, 5000), key), prover(t, wire.Enforce, at(7, 100), key), nil, ""},
+		{"a signature from eleven beats ago is rejected", prover(t, wire.Enforce, at(7, 89), key), prover(t, wire.Enforce, at(7, 100), key), nil, "refers to beat 89"},
+		{"a signature from the previous boot is rejected", prover(t, wire.Enforce, at(6, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "different runs"},
 		{
-			"nor what is of a node that is not known", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, &node.Node{ID: node.ID{3}}, key), nil,
+			"an unknown node is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, &node.Node{ID: node.ID{3}}, key), nil,
 			"an unknown node",
 		},
 		{
-			"nor what was changed", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
+			"a modified message is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
 			func(c *proxy.Claim) { c.Target = []byte("/z") }, "invalid signature",
 		},
 		{
-			"nor what was said in a response", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
+			"a signature from a response is rejected", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key),
 			func(c *proxy.Claim) { c.Response = true }, "invalid signature",
 		},
-		{"a key that is not held", prover(t, wire.Enforce, at(7, 100), other), prover(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not have"},
-		{"a key that is only received proves", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.ReceiveOnly, at(7, 100), late), nil, ""},
-		{"who only receives signs nothing, which is enough for the permissive", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, ""},
-		{"and not for who enforces", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
+		{"an unknown key", prover(t, wire.Enforce, at(7, 100), other), prover(t, wire.Enforce, at(7, 100), key), nil, "key 2, which this agent does not have"},
+		{"a receive-only key verifies", prover(t, wire.Enforce, at(7, 100), key), prover(t, wire.ReceiveOnly, at(7, 100), late), nil, ""},
+		{"receive-only mode does not sign, which permissive mode accepts", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, ""},
+		{"receive-only mode does not sign, which enforce mode rejects", prover(t, wire.ReceiveOnly, at(7, 100), key), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
 		{"without keys nothing is signed", prover(t, 0, at(7, 100)), prover(t, wire.Enforce, at(7, 100), key), nil, "missing signature"},
-		{"nor checked", prover(t, wire.Enforce, at(7, 100), key), prover(t, 0, at(7, 100)), nil, ""},
-		{"a wrong proof is no better for being optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
+		{"without keys nothing is verified", prover(t, wire.Enforce, at(7, 100), key), prover(t, 0, at(7, 100)), nil, ""},
+		{"an invalid signature is rejected even if optional", prover(t, wire.Permissive, at(6, 100), key), prover(t, wire.Permissive, at(7, 100), key), nil, "different runs"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := aClaim()
@@ -91,7 +91,8 @@ func TestHopSignatureBetweenAgents(t *testing.T) {
 	}
 }
 
-// Who was silent for long is there if it proves something that is newer than its last beat; without keys nobody does.
+// A long-silent node counts as alive if its signature is newer than its last beat. Without keys, no
+// node does.
 func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 	key := wire.NewKey(1)
 	heard := &node.Node{ID: node.ID{1}, Boot: 7, Sequence: 100}
@@ -103,12 +104,12 @@ func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 		want           bool
 	}{
 		{"newer", 7, 101, []wire.Key{key}, []wire.Key{key}, wire.Enforce, true},
-		{"newer, and not asked for", 7, 5000, []wire.Key{key}, []wire.Key{key}, wire.Permissive, true},
-		{"as old as the last beat, so that it may have been recorded", 7, 100, []wire.Key{key}, []wire.Key{key}, wire.Enforce, false},
-		{"of another start", 8, 101, []wire.Key{key}, []wire.Key{key}, wire.Enforce, false},
+		{"newer, in permissive mode", 7, 5000, []wire.Key{key}, []wire.Key{key}, wire.Permissive, true},
+		{"as old as the last beat, so possibly replayed", 7, 100, []wire.Key{key}, []wire.Key{key}, wire.Enforce, false},
+		{"from another boot", 8, 101, []wire.Key{key}, []wire.Key{key}, wire.Enforce, false},
 		{"with another key", 7, 101, []wire.Key{wire.NewKey(1)}, []wire.Key{key}, wire.Enforce, false},
-		{"without a key there", 7, 101, nil, []wire.Key{key}, wire.Permissive, false},
-		{"without a key here", 7, 101, []wire.Key{key}, nil, 0, false},
+		{"the sender has no key", 7, 101, nil, []wire.Key{key}, wire.Permissive, false},
+		{"the receiver has no key", 7, 101, []wire.Key{key}, nil, 0, false},
 	} {
 		c := aClaim()
 		line := string(prover(t, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: row.boot, Sequence: row.sequence}, row.from...).Append(nil, c))
@@ -131,7 +132,7 @@ func TestHopSignatureDoesNotAllocate(t *testing.T) {
 		}
 	})
 	if allocs != 0 {
-		t.Errorf("%v allocations for a proof that is made and checked", allocs)
+		t.Errorf("signing and verifying made %v allocations, want 0", allocs)
 	}
 }
 

@@ -21,7 +21,7 @@ func numbered(numbers ...byte) (nodes []*node.Node) {
 	return nodes
 }
 
-// show returns the nodes by their numbers, those that are kept with a plus.
+// show formats the nodes by number and marks the kept ones with a plus.
 func show(nodes []*node.Node) string {
 	var out []string
 	for _, n := range nodes {
@@ -49,23 +49,23 @@ func TestLivenessTracker(t *testing.T) {
 		name     string
 		nodes    []byte
 		suspects []byte
-		answers  map[byte]bool // to those that are asked
+		answers  map[byte]bool // the results of the probes
 		asked    string
 		want     string
 	}{
 		{
-			"before anybody was asked nobody is kept",
+			"no node is kept before the first probe",
 			[]byte{1, 2, 3, 4},
 			[]byte{1, 2, 3},
 			map[byte]bool{1: true, 2: true, 3: false},
 			"1 2 3", "1 2 3 4",
 		},
-		{"who answered is kept", []byte{1, 2, 3, 4}, []byte{1, 2, 3}, nil, "1 2 3", "1+ 2+ 3 4"},
-		{"also when it is listed no more", []byte{2, 4}, []byte{1, 2, 3}, nil, "1 2", "1+ 2+ 4"},
-		{"until it does not answer", []byte{2, 4}, []byte{1, 2, 3}, map[byte]bool{1: false}, "1 2", "1+ 2+ 4"},
-		{"then it is gone", []byte{2, 4}, []byte{1, 2, 3}, nil, "2", "2+ 4"},
-		{"who is heard is not kept", []byte{2, 3, 4}, []byte{3}, map[byte]bool{2: true, 3: true}, "3", "2 3 4"},
-		{"nor asked", []byte{2, 3, 4}, []byte{3}, nil, "3", "2 3+ 4"},
+		{"a node that responds is kept", []byte{1, 2, 3, 4}, []byte{1, 2, 3}, nil, "1 2 3", "1+ 2+ 3 4"},
+		{"it is kept even when no longer listed", []byte{2, 4}, []byte{1, 2, 3}, nil, "1 2", "1+ 2+ 4"},
+		{"it is kept until a probe fails", []byte{2, 4}, []byte{1, 2, 3}, map[byte]bool{1: false}, "1 2", "1+ 2+ 4"},
+		{"then it is removed", []byte{2, 4}, []byte{1, 2, 3}, nil, "2", "2+ 4"},
+		{"a node that sends beats is not marked as kept", []byte{2, 3, 4}, []byte{3}, map[byte]bool{2: true, 3: true}, "3", "2 3 4"},
+		{"a node that sends beats is not probed", []byte{2, 3, 4}, []byte{3}, nil, "3", "2 3+ 4"},
 	}
 	for _, s := range steps {
 		k.mu.Lock()
@@ -78,12 +78,12 @@ func TestLivenessTracker(t *testing.T) {
 		for id, addr := range k.probeTargets(suspectsOf(s.suspects...)) {
 			asked = append(asked, fmt.Sprint(id[15]))
 			if addr.Addr().As4()[3] != id[15] {
-				t.Errorf("%v is asked at %v", id, addr)
+				t.Errorf("%v is probed at the wrong address %v", id, addr)
 			}
 		}
 		slices.Sort(asked)
 		if got := strings.Join(asked, " "); got != s.asked {
-			t.Errorf("%s: %s are asked, want %s", s.name, got, s.asked)
+			t.Errorf("%s: probed %s, want %s", s.name, got, s.asked)
 		}
 		for n, accepted := range s.answers {
 			k.recordProbe(node.ID{15: n}, accepted)
@@ -91,7 +91,7 @@ func TestLivenessTracker(t *testing.T) {
 	}
 }
 
-// What is published of a kept node is the same as long as nothing else is known of it.
+// The published copy of a kept node is reused until there is newer data about the node.
 func TestKeptNodeIsCopiedOnce(t *testing.T) {
 	k := newLivenessTracker()
 	again := func(nodes []*node.Node) *node.Node {
@@ -104,12 +104,12 @@ func TestKeptNodeIsCopiedOnce(t *testing.T) {
 	source := numbered(1)
 	first := again(slices.Clone(source))
 	if second := again(slices.Clone(source)); first != second || source[0].Kept || !first.Kept {
-		t.Errorf("another one, or the node itself, was marked")
+		t.Errorf("want the same marked copy twice, and the original unmarked")
 	}
 	source = numbered(1)
 	source[0].Sequence = 2
 	if third := again(source); third == first || third.Sequence != 2 || !third.Kept {
-		t.Errorf("%+v was published of a newer one", third)
+		t.Errorf("after a newer beat: got %+v, want a new marked copy", third)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestProbePeers(t *testing.T) {
 	select {
 	case <-a.mergeWanted:
 	default:
-		t.Error("nobody was told that somebody answered")
+		t.Error("a successful probe was not signaled")
 	}
 	for range 100 { // each connection was closed at once
 		conn, err := ln.Accept()
@@ -157,7 +157,7 @@ func TestProbePeers(t *testing.T) {
 		}
 		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 		if n, err := conn.Read(make([]byte, 1)); n != 0 || err == nil {
-			t.Errorf("%d bytes came", n)
+			t.Errorf("read %d bytes, want a closed connection", n)
 		}
 		conn.Close()
 	}
@@ -173,6 +173,6 @@ func TestProbePeersStopsOnCancel(t *testing.T) {
 	began := time.Now()
 	a.probePeers(ctx, suspectsOf(1, 2, 3))
 	if took := time.Since(began); took > time.Second/2 {
-		t.Errorf("it took %v", took)
+		t.Errorf("stopping took %v, want at most 500ms", took)
 	}
 }

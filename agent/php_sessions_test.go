@@ -17,14 +17,14 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// whoPage has a session in a file of its own host, as PHP does by default. It says which host that is, who the visitor is, how often
-// he has been there, and what PHP knows of him.
+// whoPage stores its session in a local file, as PHP does by default. It prints the host, the
+// visitor, the number of visits and what PHP knows about the client.
 const whoPage = `<?php session_start();
 if (isset($_GET['user'])) $_SESSION['user'] = $_GET['user'];
 $_SESSION['n'] = ($_SESSION['n'] ?? 0) + 1;
 echo getenv('SITE_LABEL'), ' ', $_SESSION['user'] ?? 'nobody', ' ', $_SESSION['n'], ' ', $_SERVER['HTTPS'] ?? 'off', ' ', $_SERVER['REMOTE_ADDR'];`
 
-// block returns the first piece of that language in a page of the manual.
+// block returns the first code block in the given language from a page of the manual.
 func block(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile("../contrib/docs/" + page)
@@ -34,13 +34,14 @@ func block(t *testing.T, page, language string) string {
 	_, rest, found := strings.Cut(string(text), "```"+language+"\n")
 	piece, _, _ := strings.Cut(rest, "```")
 	if !found {
-		t.Fatalf("%s has no %s", page, language)
+		t.Fatalf("%s has no %s code block", page, language)
 	}
 	return piece
 }
 
-// Two hosts with an agent, Apache and PHP each, by the page of the manual. Visitors log in, and come back over either host, by http and
-// https: each is who he was. So it is with the chain that people had who wanted to keep PHP's own cookie.
+// Two hosts each run an agent, Apache and PHP as the manual describes. Visitors log in and return
+// through either host, over HTTP and HTTPS, and keep their sessions. The same holds with the older
+// chain that keeps PHP's own cookie.
 func TestPHPSessionsInFiles(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
 	program := agenttest.BuildAgent(t)
@@ -80,7 +81,7 @@ func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	secure, _, _ := strings.Cut(text[strings.Index(text, "[[listen]]\naddress      ="):], "[proxy]")
 	state := filepath.Join(dir, h.Name+"-state")
 	text = strings.NewReplacer(
-		secure, "", // the visitor's own proxy has the certificate
+		secure, "", // the visitor's proxy terminates TLS
 		`["bySession", "auto", "addSession"]`, chain,
 		`address = "10.58.4.1:80"`, fmt.Sprintf("address = \"%s:80\"\nname = %q\nstate_dir = %q", h.Addr, h.Name, state),
 		"[proxy]\n", "[proxy]\ntrusted_proxies = [\"10.58.4.3\"]\n",
@@ -95,7 +96,7 @@ func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	}
 }
 
-// visitPHP goes through the site as somebody would who had a picture, or the login, first.
+// visitPHP browses the site like a visitor whose first request is for an image or for the login.
 func visitPHP(t *testing.T, h *lab.Host, user string, pictureFirst bool) {
 	t.Helper()
 	jar, err := cookiejar.New(nil)
@@ -111,7 +112,7 @@ func visitPHP(t *testing.T, h *lab.Host, user string, pictureFirst bool) {
 		}
 		req.Header.Set("X-Forwarded-Proto", proto)
 		req.Header.Set("X-Forwarded-For", "203.0.113.7")
-		for _, c := range jar.Cookies(req.URL) { // of the site, whichever host it is asked at
+		for _, c := range jar.Cookies(req.URL) { // send the site's cookies to either host
 			req.AddCookie(c)
 		}
 		site := *req.URL
@@ -139,7 +140,7 @@ func visitPHP(t *testing.T, h *lab.Host, user string, pictureFirst bool) {
 		}
 		want := fmt.Sprintf("%s %s %d %s 203.0.113.7", at, user, n, https)
 		if got := get(1+n%2, "/who.php", proto); got != want {
-			t.Fatalf("%s: the page says %q, want %q", user, got, want)
+			t.Fatalf("%s: the page returned %q, want %q", user, got, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A port may move from any part of the file to any other one with a reload.
+// A reload can move a port from any table of the configuration to any other.
 func TestPortsMoveBetweenComponents(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -17,7 +17,7 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 		{"[[listen]]", fmt.Sprintf("[[listen]]\naddress = %q\n", addr), "o1"},
 		{"[athena]", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 		{"[agent_check]", fmt.Sprintf("[agent_check]\nlisten = %q\nallow = [\"127.0.0.1\"]\n", addr), "up"},
-		{"[[listen]] at any address", fmt.Sprintf("[[listen]]\naddress = \":%s\"\n", portIn(addr)), "o1"},
+		{"[[listen]] on all addresses", fmt.Sprintf("[[listen]]\naddress = \":%s\"\n", portIn(addr)), "o1"},
 		{"[athena] again", fmt.Sprintf("[athena]\nlisten = %q\n", addr), "unknown path"},
 	}
 	f := start(t, serving(o, ""), Options{})
@@ -29,7 +29,7 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 		_, _ = fmt.Fprintf(conn, "GET /athena HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
 		answer := readAll(t, conn)
 		if !strings.Contains(answer, p.answer) {
-			t.Errorf("%s answers %q", p.name, answer)
+			t.Errorf("%s returned %q", p.name, answer)
 		}
 	}
 	if found := f.View().Findings; len(found) != 0 {
@@ -37,7 +37,7 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 	}
 }
 
-// If the file has a mistake elsewhere, what was closed for it is open again.
+// If the reload fails for another reason, the ports that were closed for it are reopened.
 func TestPortsAreRestoredAfterFailedReload(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -45,10 +45,10 @@ func TestPortsAreRestoredAfterFailedReload(t *testing.T) {
 	f := start(t, serving(o, fmt.Sprintf("[athena]\nlisten = %q\n", addr)), Options{})
 	err := f.reload(serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n[[listen]]\naddress = %q\n", addr, strings.TrimPrefix(taken.URL, "http://"))))
 	if err == nil || !strings.Contains(err.Error(), "the port is in use") {
-		t.Fatalf("the reload says %v", err)
+		t.Fatalf("reload: got %v, want \"the port is in use\"", err)
 	}
 	if status, body, err := get("http://" + addr + "/athena/status/engine"); err != nil || status != 200 {
-		t.Errorf("then it answers %d %q, %v", status, body, err)
+		t.Errorf("after the failed reload: got %d %q, %v, want 200", status, body, err)
 	}
 }
 

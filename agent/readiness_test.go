@@ -112,7 +112,7 @@ func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 	f.eventually(func() error { return f.readiness.checkReady(t.Context()) })
 }
 
-// The member's list of peers has a name that never yields the front's address.
+// The member's list of peers has a name that never resolves to the load balancer's address.
 func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
 	t.Parallel()
 	gossip := func(listen, peer string) string {
@@ -151,7 +151,7 @@ func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
 	member.stop()
 	other.eventually(func() error {
 		if other.readiness.canServe() {
-			return fmt.Errorf("it can still serve")
+			return fmt.Errorf("canServe() = true, want false")
 		}
 		return nil
 	})

@@ -29,7 +29,7 @@ import (
 	"backhand/proxy"
 )
 
-// A cleaner of temporary files removes what is old, sockets in use among them.
+// Temporary file cleaners remove old files, including sockets that are in use.
 func TestRemovedSocketsAreRecreated(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -45,7 +45,7 @@ func TestRemovedSocketsAreRecreated(t *testing.T) {
 				t.Fatal(err)
 			}
 		}},
-		{"and by themselves", func() {}},
+		{"without a reload", func() {}},
 	} {
 		for _, file := range []string{path, control} {
 			if err := os.Remove(file); err != nil {
@@ -69,7 +69,8 @@ func TestRemovedSocketsAreRecreated(t *testing.T) {
 	}
 }
 
-// One listener whose port another program has does not keep the agent from serving at the others, and is opened when it can be.
+// A listener whose port is in use does not stop the agent from serving on the others. It opens once
+// the port is free.
 func TestListenerThatOpensLater(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -81,7 +82,7 @@ func TestListenerThatOpensLater(t *testing.T) {
 	addr := other.Addr().String()
 	f := start(t, serving(o, fmt.Sprintf("[[listen]]\naddress = %q\n", addr)), Options{})
 	if status, body := f.get("/"); status != 200 {
-		t.Errorf("at the other address: %d %q", status, body)
+		t.Errorf("on the other address: got %d %q, want 200", status, body)
 	}
 	if found := f.View().Findings; len(found) != 1 || found[0].Kind != listeners.FindingKind || !strings.Contains(found[0].Text, addr) {
 		t.Errorf("findings: %+v", found)
@@ -92,11 +93,11 @@ func TestListenerThatOpensLater(t *testing.T) {
 		return err
 	})
 	if found := f.View().Findings; len(found) != 0 {
-		t.Errorf("findings after it: %+v", found)
+		t.Errorf("findings remain after the listener opened: %+v", found)
 	}
 }
 
-// A host that was taken out for maintenance stays out over a restart.
+// A host that was drained for maintenance stays drained after a restart.
 func TestDrainOutlivesARestart(t *testing.T) {
 	t.Parallel()
 	f := start(t, "{head}", Options{})
@@ -119,17 +120,17 @@ func TestDrainOutlivesARestart(t *testing.T) {
 	}
 	f = again()
 	if f.State() != node.Draining || !strings.Contains(f.logged(), "this node is still draining after the restart") {
-		t.Errorf("after a restart it is %v", f.State())
+		t.Errorf("after a restart the state is %v, want draining and a log message", f.State())
 	}
 	if err := f.Undrain(); err != nil {
 		t.Fatal(err)
 	}
 	if f = again(); f.State() != node.Up {
-		t.Errorf("after another one it is %v", f.State())
+		t.Errorf("after another restart the state is %v, want up", f.State())
 	}
 }
 
-// What the system does to one port ends neither the requests of the others nor the agent.
+// A failure of one port affects neither the requests on other ports nor the agent.
 func TestBrokenPortIsReopened(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -138,7 +139,7 @@ func TestBrokenPortIsReopened(t *testing.T) {
 	f.reloadMu.Lock()
 	for _, p := range append(f.ports.ForTable(listeners.Listen), f.ports.ForTable(listeners.Athena)...) {
 		if p.Address() != strings.TrimPrefix(f.url, "http://") {
-			_ = p.Socket().Close() // behind the back of all who know it
+			_ = p.Socket().Close() // without the agent's knowledge
 		}
 	}
 	f.reloadMu.Unlock()
@@ -152,7 +153,7 @@ func TestBrokenPortIsReopened(t *testing.T) {
 		})
 	}
 	if status, body := f.get("/"); status != 200 {
-		t.Errorf("at the port that was well: %d %q", status, body)
+		t.Errorf("on the unaffected port: got %d %q, want 200", status, body)
 	}
 }
 
@@ -215,7 +216,7 @@ farm = "secure"
 		defer res.Body.Close()
 		body, _ := io.ReadAll(res.Body)
 		if !strings.HasPrefix(string(body), "got a=b") {
-			return fmt.Errorf("the site answers %q", body)
+			return fmt.Errorf("the site returned %q, want \"got a=b\"", body)
 		}
 		conn, refused := net.Dial("tcp", engine)
 		if refused == nil {
@@ -228,20 +229,20 @@ farm = "secure"
 			"shared addresses": f.client().call(t.Context(), http.MethodPost, "/addresses", struct{}{}, nil) == nil,
 			"cookie":           strings.Contains(string(body), signed), "engine": refused == nil, "mirror": told.Load(),
 			"TLS": code == http.StatusOK, "roots": !x509.NewCertPool().Equal(cfg.Serve[1].Reach.Identity.Roots),
-			"by the findings": len(missingResourceFindings(cfg, time.Now())) == 0,
+			"according to the findings": len(missingResourceFindings(cfg, time.Now())) == 0,
 		} {
 			if is != open {
-				err = errors.Join(err, fmt.Errorf("%s: open is %v", what, is))
+				err = errors.Join(err, fmt.Errorf("%s: enabled = %v", what, is))
 			}
 		}
 		return err
 	}
 
 	if err := f.Reload(); err != nil {
-		t.Errorf("a reload that loses nothing: %v", err)
+		t.Errorf("a reload that disables nothing failed: %v", err)
 	}
 	if done, err := f.client().MirrorNow(t.Context()); err != nil || !strings.Contains(done[0].Error, "token_file") {
-		t.Errorf("mirroring by hand gives %v, %v", done, err)
+		t.Errorf("manual mirroring: got %v, %v, want an error about token_file", done, err)
 	}
 	if err := allAre(false); err != nil {
 		t.Error(err)
@@ -249,11 +250,11 @@ farm = "secure"
 	closed := f.config.Load()
 	for _, x := range missingResourceFindings(closed, time.Now()) {
 		if x.Kind != findingClosed || !strings.Contains(x.Text, "correct the path") {
-			t.Errorf("it finds %+v", x)
+			t.Errorf("unexpected finding %+v", x)
 		}
 	}
 	if _, err := config.Load(f.file, candidacy.Builtin()); strings.Count(fmt.Sprint(err), "cannot be read") != len(files) {
-		t.Errorf("a check gives %v", err)
+		t.Errorf("config.Load: got %v, want an error for each file", err)
 	}
 
 	for name, text := range files {
@@ -269,7 +270,7 @@ farm = "secure"
 	upgrade := f.validateOffer(&upgradeOffer{Cluster: closed.Cluster, StateDir: f.dir, Absent: closed.Absent})
 	for what, err := range map[string]error{"reload": f.ReloadAnyway(), "upgrade": upgrade} {
 		if strings.Count(fmt.Sprint(err), "cannot be read") != len(files) {
-			t.Errorf("%s without the files gives %v", what, err)
+			t.Errorf("%s without the files: got %v, want an error for each file", what, err)
 		}
 	}
 	f.eventually(func() error { return allAre(true) })
@@ -283,7 +284,7 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 	}
 	f.eventually(func() error { return f.client().Reload(t.Context(), false) })
 	if _, err := openState(f.dir, time.Now(), log); err == nil {
-		t.Error("a second agent gets the directory")
+		t.Error("a second agent could lock the directory")
 	}
 	for name, want := range map[string]fmt.Stringer{"id": f.state.id, "member": node.Draining} {
 		if got, err := os.ReadFile(f.state.path(name)); string(got) != want.String()+"\n" {
@@ -307,7 +308,7 @@ func TestRemovedStateDirIsNotTakenFromAnotherAgent(t *testing.T) {
 	_, err = first.recreateDir()
 	first.saveMemberState(node.Draining)
 	if err == nil || first.controlSocket() != "" || second.loadMemberState(log) != node.Up {
-		t.Errorf("the first one uses the directory of the second: %v", err)
+		t.Errorf("the first agent uses the second agent's directory: %v", err)
 	}
 }
 
@@ -317,7 +318,7 @@ func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
 	}
 }
 
-// The port for beats is another program's when the agent starts.
+// Another program holds the gossip port when the agent starts.
 func TestGossipPortInUseAtStartup(t *testing.T) {
 	t.Parallel()
 	hearer, listen := newEar(t), freeUDP(t)
@@ -336,7 +337,7 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 	f := start(t, text, Options{})
 	finds := func() error {
 		if !f.hasGossipOutage() || !f.problems.Has(interop.FindingHeartbeat, "") {
-			return fmt.Errorf("it finds %+v", f.findings(time.Now()))
+			return fmt.Errorf("got findings %+v, want gossip and heartbeat outages", f.findings(time.Now()))
 		}
 		return nil
 	}
@@ -344,14 +345,14 @@ func TestGossipPortInUseAtStartup(t *testing.T) {
 		t.Errorf("got %d %s; %v", code, body, finds())
 	}
 	if err := f.Reload(); err != nil || finds() != nil {
-		t.Errorf("a reload meanwhile gives %v; %v", err, finds())
+		t.Errorf("reload during the outage: %v; %v", err, finds())
 	}
 	other.Close()
 	apache.Close()
 	hearer.hears(listen)
 	lab.Eventually(t, 10*time.Second, func() error {
 		if f.hasGossipOutage() || f.problems.Has(interop.FindingHeartbeat, "") {
-			return errors.New("it still finds them closed")
+			return errors.New("the features are still reported as disabled")
 		}
 		return nil
 	})

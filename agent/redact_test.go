@@ -38,7 +38,7 @@ chain = "byHash header:${TOKEN}"
 request_headers = { Authorization = "Bearer ${TOKEN}" }
 `, Options{})
 	if _, got := f.get("/" + secret); got != "Bearer "+secret {
-		t.Errorf("the member was sent %q", got)
+		t.Errorf("the member received %q, want the unredacted token", got)
 	}
 	e, err := f.client().Explain(t.Context(), Question{Host: "www.test", Target: "/" + secret})
 	if err != nil {

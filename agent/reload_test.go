@@ -12,14 +12,14 @@ import (
 	"backhand/agent/config"
 )
 
-// A reload leads a route to another farm, to and fro. No request meets the one without the other.
+// Reloads switch a route between two farms. No request may see the new route without its farm.
 func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
 	const file = "{head}\n[[farm]]\nname = %q\nmember = [ { name = \"a\", url = %q } ]\n[[route]]\npath = \"/\"\nfarm = %q\n"
 	files := []string{
 		fmt.Sprintf(file, "one", origin(t, "o1").URL, "one"), fmt.Sprintf(file, "two", origin(t, "o2").URL, "two"),
 	}
 	f := start(t, files[0], Options{})
-	// A client that takes its time with a body is still sent where its route led when it came.
+	// A request with a slow body still goes to the farm that its route had when it arrived.
 	body, w := io.Pipe()
 	late := make(chan string)
 	go func() {
@@ -60,7 +60,7 @@ func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
 	wg.Wait()
 	_ = w.Close()
 	if got := <-late; !strings.HasPrefix(got, "200 ") {
-		t.Errorf("the request that came before got %q", got)
+		t.Errorf("the request from before the reload got %q, want 200", got)
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// activated is a file and a program: an agent that gets its listening socket from whoever starts it.
+// activated is the configuration and binary of an agent that inherits its listening socket.
 type activated struct {
 	t             *testing.T
 	program, file string
@@ -42,7 +42,7 @@ func newActivated(t *testing.T, addr string) *activated {
 	return a
 }
 
-// end asks an agent to end, as a service manager does, and waits until it has.
+// end stops an agent as a service manager does, and waits for it to exit.
 func (a *activated) end(p *lab.Process) {
 	a.t.Helper()
 	if err := p.Signal(syscall.SIGTERM); err != nil {
@@ -51,11 +51,11 @@ func (a *activated) end(p *lab.Process) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), 20*time.Second)
 	defer cancel()
 	if err := p.Wait(ctx); err != nil {
-		a.t.Fatalf("the agent ended with %v:\n%s", err, p.Output())
+		a.t.Fatalf("the agent exited with %v:\n%s", err, p.Output())
 	}
 }
 
-// load is clients that ask without a pause.
+// load is a set of clients that send requests continuously.
 type load struct {
 	served atomic.Int64
 	failed chan error
@@ -63,7 +63,7 @@ type load struct {
 	wg     sync.WaitGroup
 }
 
-// newLoad starts clients that keep their connections, and as many that make a new one for each request.
+// newLoad starts clients that reuse their connections, and as many that open one per request.
 func newLoad(t *testing.T, addr string) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{failed: make(chan error, 100), stop: stop}
@@ -105,7 +105,7 @@ func (l *load) ask(ctx context.Context, client *http.Client, url string) error {
 	return err
 }
 
-// more waits until that many more requests have been served.
+// more waits until the given number of additional requests have been served.
 func (l *load) more(t *testing.T, n int64) {
 	t.Helper()
 	want := l.served.Load() + n
@@ -122,7 +122,7 @@ func (l *load) more(t *testing.T, n int64) {
 	})
 }
 
-// end stops the clients and reports what was lost.
+// end stops the clients and reports lost requests.
 func (l *load) end(t *testing.T) {
 	t.Helper()
 	l.stop()
@@ -144,19 +144,19 @@ func TestRestartUnderActivationLosesNothing(t *testing.T) {
 	}
 	defer socket.Close()
 	launch := func() *lab.Process {
-		// LISTEN_PID is the agent's own, which only the shell that becomes it can know.
+		// LISTEN_PID must be the agent's PID, which only the shell that execs it knows.
 		cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`, a.program, "run", "--config", a.file)
 		cmd.Env = append(os.Environ(), "LISTEN_FDS=1", "LISTEN_FDNAMES=http")
 		cmd.ExtraFiles = []*os.File{socket}
 		return lab.Start(t, cmd)
 	}
-	l := newLoad(t, a.addr) // before the agent: the first requests wait for it
+	l := newLoad(t, a.addr) // start before the agent, so that the first requests wait for it
 	p := launch()
 	l.more(t, 200)
 	for range 3 {
 		a.end(p)
 		if text := p.Output(); !strings.Contains(text, `socket="passed by systemd"`) {
-			t.Fatalf("it did not take the socket:\n%s", text)
+			t.Fatalf("the agent did not use the inherited socket:\n%s", text)
 		}
 		p = launch()
 		l.more(t, 200)
@@ -165,8 +165,8 @@ func TestRestartUnderActivationLosesNothing(t *testing.T) {
 	t.Logf("%d requests over three restarts", l.served.Load())
 }
 
-// systemd-socket-activate listens, and becomes the agent when the first client comes. Its socket ends with it: so here the
-// clients of each start are those that wait for it.
+// systemd-socket-activate listens and execs the agent when the first client connects. The socket
+// closes when the agent exits, so each start has its own waiting clients.
 func TestStartBySystemdSocketActivate(t *testing.T) {
 	lab.Need(t, "systemd-socket-activate")
 	a := newActivated(t, freePort(t))
@@ -178,12 +178,13 @@ func TestStartBySystemdSocketActivate(t *testing.T) {
 		l.end(t)
 		a.end(p)
 		if text := p.Output(); !strings.Contains(text, `socket="passed by systemd"`) {
-			t.Fatalf("it did not take the socket:\n%s", text)
+			t.Fatalf("the agent did not use the inherited socket:\n%s", text)
 		}
 	}
 }
 
-// listensOn says why nobody listens there. It looks and does not connect, as that would be the first client.
+// listensOn returns an error unless a socket listens on the address. It does not connect, because
+// that would count as the first client.
 func listensOn(addr string) error {
 	_, port, _ := net.SplitHostPort(addr)
 	var n int
@@ -192,12 +193,12 @@ func listensOn(addr string) error {
 	}
 	text, err := os.ReadFile("/proc/net/tcp")
 	if err == nil && !strings.Contains(string(text), fmt.Sprintf(":%04X 00000000:0000 0A", n)) {
-		err = errors.New("nobody listens on " + addr)
+		err = errors.New("nothing listens on " + addr)
 	}
 	return err
 }
 
-func TestUnitsOfSystemd(t *testing.T) {
+func TestSystemdUnits(t *testing.T) {
 	lab.Need(t, "systemd-analyze")
 	dir := t.TempDir()
 	var files []string
@@ -215,6 +216,6 @@ func TestUnitsOfSystemd(t *testing.T) {
 	}
 	out, err := exec.Command("systemd-analyze", append([]string{"verify", "--man=no"}, files...)...).CombinedOutput()
 	if err != nil || len(out) > 0 {
-		t.Errorf("systemd-analyze says %v:\n%s", err, out)
+		t.Errorf("systemd-analyze failed: %v:\n%s", err, out)
 	}
 }

@@ -71,7 +71,7 @@ func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
 		"{head}\n" + serveWeb("http://127.0.0.1:1"),
 	} {
 		if routeTable(loadText(t, text, nil)) != nil {
-			t.Errorf("this file is compared:\n%s", text)
+			t.Errorf("this configuration should not be compared:\n%s", text)
 		}
 	}
 }

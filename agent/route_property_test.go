@@ -159,8 +159,8 @@ func newRouteTester(t *testing.T) *routeTester {
 	return rt
 }
 
-// writeFiles writes the files that routeSettings name. The client 10.A.D.1 fails the allow of
-// route A and the deny of route D, and the user exceptN is unknown to route N.
+// writeFiles writes the files that routeSettings name. The client 10.A.D.1 fails the allow of route
+// A and the deny of route D, and the user exceptN is unknown to route N.
 func (rt *routeTester) writeFiles() {
 	files := map[string]string{"page.html": "sorry"}
 	hash := sha1.Sum([]byte(testPassword))
@@ -296,7 +296,7 @@ func (rt *routeTester) question(q testRequest) Question {
 	}
 }
 
-// observation is the fate of one request.
+// observation is the outcome of one request.
 type observation struct {
 	testRequest
 	explained   Explanation
@@ -345,7 +345,7 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 	return rt.findSilentBypass(c, seen, warnings)
 }
 
-// compareWithExplanation checks that requests with and without credentials fare as explained.
+// compareWithExplanation checks that requests with and without credentials behave as explained.
 func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) error {
 	e, got := o.explained, o.anonymous
 	if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return needsCredentials(m.Key) }) {
@@ -367,14 +367,14 @@ func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) err
 	return nil
 }
 
-// accessRule is a setting of the route with a number.
+// accessRule is a setting of the route with the given number.
 type accessRule struct {
 	route int
 	key   string
 }
 
 func routeNumber(label string) (n int) {
-	_, _ = fmt.Sscanf(strings.TrimPrefix(label, "route "), "r%d", &n) // 0 for the lack of a route
+	_, _ = fmt.Sscanf(strings.TrimPrefix(label, "route "), "r%d", &n) // 0 if no route matched
 	return n
 }
 

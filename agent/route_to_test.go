@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// moved is a web server that says who it is and what it was asked for, and sends its clients to another of its pages.
+// moved is a web server that responds with its name and the request target, and redirects clients
+// to another of its pages.
 func moved(t *testing.T, name string) *httptest.Server {
 	var s *httptest.Server
 	s = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -22,7 +23,8 @@ func moved(t *testing.T, name string) *httptest.Server {
 	return s
 }
 
-// mod_athena: a farm's host in a mapped URL is replaced, and the path kept; a host that is no farm is left alone.
+// As in mod_athena, a farm name in a mapped URL is replaced and the path is kept. Other hosts are
+// left unchanged.
 func TestAthena11FarmInAMappedURLIsReplacedAndAnotherHostIsUntouched(t *testing.T) {
 	t.Parallel()
 	app, other := moved(t, "app"), moved(t, "other")
@@ -42,24 +44,24 @@ func TestAthena11FarmInAMappedURLIsReplacedAndAnotherHostIsUntouched(t *testing.
 			t.Fatal(err)
 		}
 		if got := res.Header.Get("Location"); res.StatusCode != http.StatusFound || body != row.body || got != row.location {
-			t.Errorf("%s is answered by %d %q, Location %q; want %q, %q", row.path, res.StatusCode, body, got, row.body, row.location)
+			t.Errorf("%s returned %d %q, Location %q; want %q, %q", row.path, res.StatusCode, body, got, row.body, row.location)
 		}
 	}
 
-	// The host has states, and is chosen, as a farm with one member has and is.
+	// The host has states and is chosen like a farm with one member.
 	if got := a.good("/athena/balance?" + host + ",f=url"); got != other.URL+"\n" {
-		t.Errorf("chosen is %q", got)
+		t.Errorf("the query returned %q, want the host's URL", got)
 	}
 	a.good("/athena/update/phys?h=" + host + ",o=off,r=disks")
 	a.says(phys("h="+host+`,f="%g %h %o %r\n"`), host+" "+host+" off disks\n")
 	a.eventually(func() error {
 		if status, body := a.get("/other/"); status != http.StatusServiceUnavailable {
-			return fmt.Errorf("while it is off: %d %q", status, body)
+			return fmt.Errorf("while the host is off: got %d %q, want 503", status, body)
 		}
 		return nil
 	})
 	a.rewrite(farms + farmRoute)
 	if status, body := a.ask("/athena/status/farm?" + host); status != http.StatusNotFound {
-		t.Errorf("without a route that leads there: %d %q", status, body)
+		t.Errorf("without a route to the host: got %d %q, want 404", status, body)
 	}
 }

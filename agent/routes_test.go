@@ -92,7 +92,7 @@ max_line = "1200B"
 	}
 	r := site.Origins[0].Reach
 	if r != (proxy.Reach{ProxyProtocol: 2, Conns: 7, Queue: 2 * time.Second, Idle: 3 * time.Second}) {
-		t.Errorf("the origin is reached by %+v", r)
+		t.Errorf("unexpected connection settings for the origin: %+v", r)
 	}
 	x, y := site.Physicals["x"].TLS, site.Physicals["y"].TLS
 	if x == nil || x.ServerName != "x.test" || x.RootCAs == nil || x != y {
@@ -100,20 +100,20 @@ max_line = "1200B"
 	}
 	again, err := rs.buildSite(cfg, f.origins.list())
 	if err != nil || again.Physicals["x"].TLS != x {
-		t.Errorf("the same file gives another identity, %v", err)
+		t.Errorf("the same configuration gave a different TLS configuration: %v", err)
 	}
 	if got := cfg.Route[0].ProxyRoute().RetryOn; len(got) != 1 || got[0] != 502 {
-		t.Errorf("retry_on is %v", got)
+		t.Errorf("retry_on = %v, want [502]", got)
 	}
 	next := *cfg
 	next.Farm = nil
 	if _, err := rs.buildSite(&next, nil); err != nil || len(rs.tlsConfigs) != 0 {
-		t.Errorf("%d identities are kept that nobody has, %v", len(rs.tlsConfigs), err)
+		t.Errorf("%d unused TLS configurations remain: %v", len(rs.tlsConfigs), err)
 	}
-	f.run() // and ends
+	f.run() // and stops
 }
 
-// What a client says of itself in that field is not believed, whatever the file has.
+// A Client-IP header from the client is never trusted, regardless of the configuration.
 func TestClientIPIsSentAsConfigured(t *testing.T) {
 	t.Parallel()
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -122,9 +122,9 @@ func TestClientIPIsSentAsConfigured(t *testing.T) {
 	t.Cleanup(o.Close)
 	f := start(t, serving(o, ""), Options{})
 	for _, row := range []struct{ name, file, want string }{
-		{"nothing of it in the file", "", "[]"},
+		{"not configured", "", "[]"},
 		{"wanted", "[proxy]\nclient_ip = true", `["127.0.0.1"]`},
-		{"not wanted", "[proxy]\nclient_ip = false", "[]"},
+		{"disabled", "[proxy]\nclient_ip = false", "[]"},
 	} {
 		if err := f.reload(serving(o, row.file)); err != nil {
 			t.Fatal(err)
@@ -135,7 +135,7 @@ func TestClientIPIsSentAsConfigured(t *testing.T) {
 		}
 		_, body, err := talk(t, conn, "GET / HTTP/1.1\r\nHost: x\r\nClient-IP: 192.0.2.1\r\nConnection: close\r\n\r\n")
 		if err != nil || body != row.want {
-			t.Errorf("%s: the origin is told %s, %v; want %s", row.name, body, err, row.want)
+			t.Errorf("%s: the origin received %s, %v; want %s", row.name, body, err, row.want)
 		}
 		_ = conn.Close()
 	}

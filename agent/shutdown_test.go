@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// proxy.drain is for requests under way. That others hear of it takes as long as it takes: until then they send new ones.
+// proxy.drain limits the wait for in-flight requests. The wait for peers to learn of the shutdown
+// is separate, because they send new requests until then.
 func TestLeaveDelayIsIndependentOfDrainTimeout(t *testing.T) {
 	t.Parallel()
 	f := start(t, "{head}\n[proxy]\ndrain = \"0s\"\n[gossip]\nsend = [\"239.255.221.20:4445,0\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"500ms\"\n", Options{})
@@ -15,6 +16,6 @@ func TestLeaveDelayIsIndependentOfDrainTimeout(t *testing.T) {
 		t.Error(err)
 	}
 	if took := time.Since(begun); took < 500*time.Millisecond {
-		t.Errorf("it ended after %v, when not everybody has heard it", took)
+		t.Errorf("the agent stopped after %v, before all peers could learn of it", took)
 	}
 }

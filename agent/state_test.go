@@ -35,7 +35,7 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 		t.Errorf("ids differ: %v, %v, %v", first.id, second.id, third.id)
 	}
 	if !(first.boot < second.boot && second.boot < third.boot) {
-		t.Errorf("boot numbers do not rise: %d, %d, %d", first.boot, second.boot, third.boot)
+		t.Errorf("boot numbers do not increase: %d, %d, %d", first.boot, second.boot, third.boot)
 	}
 }
 
@@ -60,11 +60,11 @@ func TestStateRenamesCorruptFiles(t *testing.T) {
 				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.boot)
 			}
 			if _, ok := s.loadSpeed(quiet); ok {
-				t.Error("a broken or absent speed counts as measured")
+				t.Error("a corrupt or missing speed counts as measured")
 			}
 			kept, err := os.ReadFile(filepath.Join(dir, name+".broken"))
 			if err != nil || string(kept) != "\x00garbage" {
-				t.Errorf("the broken file was not kept: %q, %v", kept, err)
+				t.Errorf("the corrupt file was not preserved: %q, %v", kept, err)
 			}
 		})
 	}
@@ -89,12 +89,14 @@ func TestStateKeepsTheSpeed(t *testing.T) {
 	}
 }
 
-// What the agent can do without for a while is made up for: a full disk, a directory that it may not write to.
+// The agent keeps running if the disk is full or the directory is read-only, and writes the state
+// later.
 func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	dir := t.TempDir()
 	first := openForTest(t, dir, time.Now())
 	first.close()
-	for _, name := range []string{"boot", "member"} { // a directory stands in the file's way, which holds for root, too
+	// A directory in the file's place blocks even root.
+	for _, name := range []string{"boot", "member"} {
 		_ = os.Remove(filepath.Join(dir, name))
 		if err := os.MkdirAll(filepath.Join(dir, name, "x"), 0o700); err != nil {
 			t.Fatal(err)
@@ -120,7 +122,7 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	}
 }
 
-func TestStateDirThatCannotBeMade(t *testing.T) {
+func TestStateDirCannotBeCreated(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -16,9 +16,9 @@ func TestLocalOnlyStatusPageFinding(t *testing.T) {
 		alone, want          bool
 	}{
 		{"the default, in a cluster", "10.58.4.1:80", "127.0.0.0/8", false, true},
-		{"its own address is the host, too", "10.58.4.1:80", "10.58.4.1/32", false, true},
-		{"a network may look", "10.58.4.1:80", "10.58.4.0/24", false, false},
-		{"there is no other agent", "10.58.4.1:80", "127.0.0.0/8", true, false},
+		{"only the host's own address is allowed", "10.58.4.1:80", "10.58.4.1/32", false, true},
+		{"a network is allowed", "10.58.4.1:80", "10.58.4.0/24", false, false},
+		{"a standalone agent", "10.58.4.1:80", "127.0.0.0/8", true, false},
 		{"the whole cluster is on this host", "127.0.0.1:80", "127.0.0.0/8", false, false},
 	} {
 		cfg := &config.Config{Listen: make([]config.Listen, 1)}

@@ -16,12 +16,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// shop is an application with a server of its own and a key: whoever logs in gets a cookie that leads back to that server.
+// shop is an application with its own server and key. A client that logs in gets a cookie that
+// routes it back to that server.
 type shop struct {
 	name string
 	sign *config.Cookie
-	do   string // that it asks for
-	to   string // whom it names; "": itself
+	do   string // the action that the cookie requests
+	to   string // the target that the cookie names; "" means this server
 }
 
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -47,7 +48,7 @@ func hasCookie(r *http.Request, name string) bool {
 	return err == nil
 }
 
-// shopper is a browser, as far as cookies go.
+// shopper is a client that handles cookies like a browser.
 type shopper struct {
 	t      *testing.T
 	url    string
@@ -77,24 +78,26 @@ func (s *shopper) get(path string) string {
 	return strings.TrimSpace(firstLine)
 }
 
-// comesTo waits until that is the answer: what is said of members is known to requests a moment later. Then it stays so.
+// comesTo waits for the wanted response, because state updates affect requests after a short delay.
+// It then checks that the response stays the same.
 func (s *shopper) comesTo(f *fixture, path, want string) {
 	s.t.Helper()
 	f.eventually(func() error {
 		if got := s.get(path); got != want {
-			return fmt.Errorf("%s answers %q, want %q", path, got, want)
+			return fmt.Errorf("%s returned %q, want %q", path, got, want)
 		}
 		return nil
 	})
 	for range 5 {
 		if got := s.get(path); got != want {
-			s.t.Errorf("%s answers %q after a while, want %q", path, got, want)
+			s.t.Errorf("%s later returned %q, want %q", path, got, want)
 		}
 	}
 }
 
-// The whole way: an application sets the cookie, a browser brings it back, members come and go, the keys change.
-func TestCookieOfAnApplication(t *testing.T) {
+// This end-to-end test has an application set the cookie and a browser return it, while members
+// come and go and the keys change.
+func TestApplicationCookie(t *testing.T) {
 	t.Parallel()
 	const key, newKey = "correct-horse-battery-staple", "0123456789abcdef0123456789abcdef"
 	keys := filepath.Join(t.TempDir(), "cookie.keys")
@@ -140,12 +143,13 @@ func TestCookieOfAnApplication(t *testing.T) {
 
 	who := newShopper(t, f.url)
 	if got := who.get("/login"); got != "app1 user=false sees=false" {
-		t.Fatalf("logging in answers %q", got)
+		t.Fatalf("the login returned %q, want app1 user=false sees=false", got)
 	}
 	who.comesTo(f, "/x", "app1 user=true sees=true")
-	newShopper(t, f.url).comesTo(f, "/login", "app1 user=true sees=true") // another one, each time with the cookie it was given
+	// Another client, which always sends the cookie that it received.
+	newShopper(t, f.url).comesTo(f, "/login", "app1 user=true sees=true")
 
-	is("h=app1,u=down") // stay: somebody else has it then, and does not see the cookie
+	is("h=app1,u=down") // with "stay", another member takes over and does not see the cookie
 	who.comesTo(f, "/x", "app2 user=true sees=false")
 	is("h=app1,u=up")
 	who.comesTo(f, "/x", "app1 user=true sees=true")
@@ -163,7 +167,8 @@ func TestCookieOfAnApplication(t *testing.T) {
 	rich.get("/login")
 	rich.comesTo(f, "/x", "gold1 user=true sees=true")
 
-	// A new key beside the old one: both count. Without the old one, what it has signed does not.
+	// With a new key beside the old one, both are valid. Once the old key is removed, its cookies
+	// are not.
 	use(newKey + "\n" + key + "\n")
 	reload(t, f)
 	who.comesTo(f, "/x", "app1 user=true sees=true")
@@ -178,14 +183,14 @@ func TestCookieOfAnApplication(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), "cookie.key_file: "+keys+" has mode 0644") {
-		t.Errorf("with keys that are open to others, reloading says %v", err)
+		t.Errorf("reload with a world-readable key file: got %v, want an error about its mode", err)
 	}
 	rich.comesTo(f, "/x", "gold1 user=true sees=true") // as before
 
 	_, page := f.get("/backhand/metrics")
 	for _, result := range []string{"stick", "stay", "farm", "moved", "unsigned"} {
 		if !strings.Contains(page, fmt.Sprintf("backhand_cookies_total{result=%q} ", result)) {
-			t.Errorf("the figures do not have the result %s", result)
+			t.Errorf("the metrics lack the result %s", result)
 		}
 	}
 }
@@ -197,12 +202,12 @@ func reload(t *testing.T, f *fixture) {
 	}
 }
 
-// A cookie may name any node, so that all must be known one by one.
+// A cookie can name any node, so the agent must track every node individually.
 func TestCookieMayNameAnyNode(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	for _, cookie := range []*config.Cookie{nil, new(config.Cookie)} {
 		if got := gossipFocus(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
-			t.Errorf("with the cookie %p, all nodes are known one by one: %v", cookie, got)
+			t.Errorf("with the cookie %p, Focus.All = %v", cookie, got)
 		}
 	}
 }

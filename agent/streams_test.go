@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// recipe returns the file in contrib/docs/streaming.md that has this text.
+// recipe returns the example configuration in contrib/docs/streaming.md that contains the text.
 func recipe(t *testing.T, with string) string {
 	t.Helper()
 	page, err := os.ReadFile("../contrib/docs/streaming.md")
@@ -28,11 +28,11 @@ func recipe(t *testing.T, with string) string {
 			return f
 		}
 	}
-	t.Fatalf("the page has no file with %q", with)
+	t.Fatalf("the page has no example with %q", with)
 	return ""
 }
 
-// Each protocol that the manual lists is switched to, by POST and with a body, as those who use it ask.
+// Each protocol that the manual lists can be upgraded to by a POST with a body, as its clients do.
 func TestManualProtocolUpgradeExamples(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -69,13 +69,15 @@ func TestManualProtocolUpgradeExamples(t *testing.T) {
 	}
 }
 
-// Behind the manual's file for gRPC, curl gets what a server of HTTP/2 sends behind the body, over both versions.
+// With the manual's gRPC configuration, curl receives an HTTP/2 server's trailers over both HTTP
+// versions.
 func TestTrailersReachCurl(t *testing.T) {
 	lab.Need(t, "curl")
 	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Trailer", "Grpc-Status")
 		_, _ = io.WriteString(w, r.URL.Path)
-		_ = http.NewResponseController(w).Flush() // else it says the length, and curl does not wait for more
+		// Otherwise Content-Length is set and curl does not wait for trailers.
+		_ = http.NewResponseController(w).Flush()
 		w.Header().Set("Grpc-Status", "0")
 		w.Header().Set(http.TrailerPrefix+"X-Not-Announced", "1")
 	}))

@@ -19,7 +19,7 @@ func listenOn(t *testing.T, network, addr string) net.Listener {
 	return ln
 }
 
-// notes keeps what the service manager was told.
+// notes records the notifications to the service manager.
 type notes struct {
 	mu  sync.Mutex
 	all []string
@@ -38,7 +38,7 @@ func (n *notes) is(t *testing.T, want ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !slices.Equal(n.all, want) {
-		t.Errorf("the service manager was told %q, want %q", n.all, want)
+		t.Errorf("the service manager received %q, want %q", n.all, want)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestAgentWithInheritedSockets(t *testing.T) {
 	o := origin(t, "o1")
 	tcp, path := listenOn(t, "tcp", "127.0.0.1:0"), filepath.Join(t.TempDir(), "s")
 	unix := listenOn(t, "unix", path)
-	unix.(*net.UnixListener).SetUnlinkOnClose(false) // systemd does not either
+	unix.(*net.UnixListener).SetUnlinkOnClose(false) // like systemd
 	listen := "[[listen]]\naddress = \"" + tcp.Addr().String() + "\"\n[[listen]]\naddress = \"unix:" + path + "\"\nmode = \"0600\"\n"
 	f := prepare(t, serving(o, listen))
 	var told notes
@@ -76,7 +76,7 @@ func TestAgentWithInheritedSockets(t *testing.T) {
 	})
 	told.is(t, "READY=1")
 	if err := f.reload(serving(o, "[[listen]]\naddress = \""+tcp.Addr().String()+"\"\n")); err == nil || !strings.Contains(err.Error(), "the service manager holds this socket") {
-		t.Errorf("a reload without a socket that was passed: %v", err)
+		t.Errorf("reload that drops an inherited socket: got %v, want an error", err)
 	}
 	told.is(t, "READY=1", "RELOADING=1", "READY=1")
 	if err := f.reload(serving(o, listen)); err != nil {
@@ -99,10 +99,10 @@ func TestInheritedSocketWithoutListenTable(t *testing.T) {
 	}
 	if c, err := net.Dial("tcp", ln.Addr().String()); err == nil {
 		c.Close()
-		t.Error("it was left open")
+		t.Error("the socket was left open")
 	}
 	if err := f.open(Options{}); err != nil {
-		t.Errorf("the port of the agent's own was left open: %v", err)
+		t.Errorf("the agent's own port was left open: %v", err)
 	}
 	f.run()
 }

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// ear is somebody else's socket, which an agent is to send beats to.
+// ear is a test socket to which an agent sends beats.
 type ear struct {
 	t    *testing.T
 	conn *net.UDPConn
@@ -34,20 +34,20 @@ func newEar(t *testing.T) *ear {
 	return &ear{t: t, conn: c, addr: c.LocalAddr().(*net.UDPAddr).AddrPort()}
 }
 
-// hears waits for a beat that comes from now on.
+// hears waits for a beat that arrives after the call.
 func (e *ear) hears(from netip.AddrPort) {
 	e.t.Helper()
 	for e.next(time.Millisecond) != (netip.AddrPort{}) {
-		// It came before.
+		// This one arrived earlier.
 	}
 	if got := e.next(10 * time.Second); got != from {
 		e.t.Fatalf("a beat came from %v, want %v", got, from)
 	}
 }
 
-// next returns where the next datagram came from, or the zero AddrPort.
+// next returns the source of the next datagram, or the zero AddrPort.
 func (e *ear) next(patience time.Duration) netip.AddrPort {
-	_ = e.conn.SetReadDeadline(time.Now().Add(patience)) // of an open socket
+	_ = e.conn.SetReadDeadline(time.Now().Add(patience)) // cannot fail on an open socket
 	_, from, err := e.conn.ReadFromUDPAddrPort(make([]byte, 2048))
 	if err != nil {
 		return netip.AddrPort{}
@@ -55,7 +55,7 @@ func (e *ear) next(patience time.Duration) netip.AddrPort {
 	return from
 }
 
-// gossipText is the [gossip] of an agent that speaks to peers from listen.
+// gossipText returns the [gossip] table of an agent that sends to peers from the listen address.
 func gossipText(listen netip.AddrPort, more string, peers ...*ear) string {
 	var list []string
 	for _, p := range peers {
@@ -86,10 +86,10 @@ func TestReloadOfPeers(t *testing.T) {
 	good(gossipText(listen, "", first, second))
 	second.hears(listen)
 	if f.transports.active[0].Transport != socket {
-		t.Error("the socket was opened anew, though only the peers have changed")
+		t.Error("the socket was reopened although only the peers changed")
 	}
 
-	// A group comes along, and the peers do not notice.
+	// Adding a multicast group does not affect the peers.
 	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), freeUDP(t).Port())
 	good(gossipText(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
 	if len(f.transports.active) != 2 || f.transports.active[1].Transport != socket {
@@ -106,41 +106,41 @@ func TestReloadOfPeers(t *testing.T) {
 	defer g.Close()
 	n, from, err := g.Receive(make([]byte, 2048))
 	if err != nil || n == 0 || from.Addr() != listen.Addr() {
-		t.Errorf("in the group %d bytes came from %v, %v", n, from, err)
+		t.Errorf("the group received %d bytes from %v, %v, want a beat from the listen address", n, from, err)
 	}
 	second.hears(listen)
 
-	// What cannot be opened changes nothing.
+	// A port that cannot be opened changes nothing.
 	if err := reload(gossipText(second.addr, "", first)); err == nil || !strings.Contains(err.Error(), "address already in use") {
-		t.Errorf("a port that is taken gives %v", err)
+		t.Errorf("port in use: got %v, want \"address already in use\"", err)
 	}
 	second.hears(listen)
 	if len(f.transports.active) != 2 {
-		t.Errorf("the transports are %v", f.transports.active)
+		t.Errorf("got transports %v, want 2", f.transports.active)
 	}
 
-	// Another port: the one before is free again.
+	// Moving to another port frees the old one.
 	other := freeUDP(t)
 	good(gossipText(other, "", first))
 	first.hears(other)
 	again, err := gossip.ListenUnicast(gossip.UnicastConfig{Listen: listen})
 	if err != nil {
-		t.Errorf("the old port is still taken: %v", err)
+		t.Errorf("the old port is still in use: %v", err)
 	} else {
 		_ = again.Close()
 	}
 
-	// And none at all: the agent is alone.
+	// Without any transport, the agent is standalone.
 	good("{head}\n")
 	if len(f.transports.active) != 0 || !f.config.Load().Gossip.Alone() {
-		t.Errorf("the transports are %v", f.transports.active)
+		t.Errorf("got transports %v, want none", f.transports.active)
 	}
 	if n := f.gossip.Counters().SendErrors; n != 0 {
 		t.Errorf("%d datagrams could not be sent", n)
 	}
 }
 
-// Two agents that know each other by unicast alone see each other on the page.
+// Two agents that use only unicast list each other on the status page.
 func TestDiscoveryThroughUnicastPeers(t *testing.T) {
 	t.Parallel()
 	one, two := freeUDP(t), freeUDP(t)

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// atSocket serves at a Unix socket, by HTTP/1.1 and h2c, and answers with what it was asked. Its check is well for one site alone.
+// atSocket serves HTTP/1.1 and h2c on a Unix socket and echoes the request. Its health check passes
+// for only one Host.
 func atSocket(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", file)
@@ -45,7 +46,7 @@ func TestUnixSocketsAndCheckHost(t *testing.T) {
 	f := start(t, strings.ReplaceAll(text, "SOCK", atSocket(t)), Options{})
 	f.eventually(func() error {
 		if status, _ := f.get("/other"); status != http.StatusServiceUnavailable {
-			return fmt.Errorf("a member that is checked without check_host gives %d", status)
+			return fmt.Errorf("a member without check_host returned %d, want 503", status)
 		}
 		return nil
 	})

@@ -23,6 +23,6 @@ func TestBuildAgent(t *testing.T) {
 		t.Errorf("%s version: %v: %s", path, err, out)
 	}
 	if again := BuildAgent(t); again != path {
-		t.Errorf("built at %s, and then at %s", path, again)
+		t.Errorf("the first call returned %s and the second %s, want the same path", path, again)
 	}
 }

@@ -49,18 +49,18 @@ func TestOrigins(t *testing.T) {
 		t.Run(c.name+" says who it is and whom it sees", func(t *testing.T) {
 			got := post(t, client, "http://"+c.at+"/whoami.php?a=b")
 			if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(Answer{}, "Software", "ForwardedFor")); diff != "" {
-				t.Errorf("answer (-want +got):\n%s", diff)
+				t.Errorf("response (-want +got):\n%s", diff)
 			}
 			if !strings.HasPrefix(got.Software, c.software) {
 				t.Errorf("software %q, want %s", got.Software, c.software)
 			}
 		})
 	}
-	t.Run("pages of the test are served, PHP is run by Apache", func(t *testing.T) {
+	t.Run("test pages are served, and Apache runs PHP", func(t *testing.T) {
 		expect(t, client, "http://10.58.4.1/sub/sum.php", 200, "23")
 		expect(t, client, "http://10.58.4.1:81/file.txt", 200, "plain")
 	})
-	t.Run("the status pages are for the host itself", func(t *testing.T) {
+	t.Run("the status pages are restricted to the local host", func(t *testing.T) {
 		expect(t, client, "http://10.58.4.1/server-status?auto", 403, "")
 		expect(t, client, "http://10.58.4.1:81/stub_status", 403, "")
 		at := l.Host(1).HTTPClient(t)
@@ -80,7 +80,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-// post sends a form as a proxy at host 2 would.
+// post submits a form as a proxy on host 2 would.
 func post(t *testing.T, client *http.Client, url string) Answer {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader("nine byte"))
@@ -118,8 +118,8 @@ func expect(t *testing.T, client *http.Client, url string, status int, part stri
 
 func TestParseAnswer(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
-		{"a page that is something else", "<html>\n", "is no line of an answer"},
-		{"an answer that says nothing of its origin", "method: GET\n", "without a label"},
+		{"an unrelated page", "<html>\n", "is no line of an answer"},
+		{"a response that does not name its origin", "method: GET\n", "without a label"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if _, err := parseAnswer(c.text); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -129,7 +129,7 @@ func TestParseAnswer(t *testing.T) {
 	}
 }
 
-// Both servers write the same lines, so that a test need not know which one answered.
+// Both servers write the same lines, so that a test need not know which one responded.
 func TestWhoamiFormatsMatch(t *testing.T) {
 	keys := func(text, start, end string) (found []string) {
 		for line := range strings.Lines(text) {

@@ -140,7 +140,7 @@ func TestNetworksFromFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := c.Route[0]; fmt.Sprint(r.Allow) != "[::1/128 192.0.2.0/24 10.0.0.1/32]" || len(r.Deny) != 100_000 {
-		t.Errorf("allow %v and %d denied networks", r.Allow, len(r.Deny))
+		t.Errorf("got allow %v and %d denied networks, want 3 allowed and 100000 denied", r.Allow, len(r.Deny))
 	}
 	if allow := c.Route[1].Allow; allow == nil || len(allow) > 0 {
 		t.Errorf("an empty file allows %#v, want no client", allow)

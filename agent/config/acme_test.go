@@ -50,13 +50,13 @@ func frontHost(t *testing.T) Env {
 func TestACMEHostNames(t *testing.T) {
 	const both = "www.example.com example.com"
 	for _, c := range []struct{ when, old, with, names, warning string }{
-		{"with a word in place of the list", `["auto"]`, `"Auto"`, both, ""},
-		{"beside a file for some", `["auto"]`, `["auto", { cert = "/pem", key = "/pem" }]`, "example.com", ""},
+		{"with a string instead of a list", `["auto"]`, `"Auto"`, both, ""},
+		{"with a certificate file for some names", `["auto"]`, `["auto", { cert = "/pem", key = "/pem" }]`, "example.com", ""},
 		{"beside an address", `"example.com"`, `"10.58.4.1"`, "www.example.com", `"10.58.4.1" gets no`},
 		{"beside a pattern", `"example.com"`, `"*.example.com"`, "www.example.com", `"*.example.com" gets no automatic certificate`},
 		{"beside a route for another port", "[acme]", "[[route]]\nhost = [\"plain.test\"]\nlisten = 80\nanswer = 204\n[acme]", both, ""},
 		{"without port 80", `":80"`, `":81"`, both, "validates hosts on port 80"},
-		{"if no listener wants any", `certificates = ["auto"]`, "", "", "[acme] has no effect"},
+		{"if no listener uses ACME", `certificates = ["auto"]`, "", "", "[acme] has no effect"},
 	} {
 		cfg := good(t, strings.Replace(autoFile, c.old, c.with, 1), frontHost(t), ForRun())
 		if got := strings.Join(cfg.ACME.Names, " "); got != c.names || !strings.Contains(fmt.Sprint(cfg.Warnings), c.warning) {
@@ -95,10 +95,10 @@ func TestACMESecret(t *testing.T) {
 		return good(t, strings.Replace(autoFile, "/secret", file, 1), frontHost(t), ForRun(), Lenient())
 	}
 	if a := read("/secret").ACME; !slices.Equal(a.Secret, read("/edited").ACME.Secret) || fmt.Sprintf("%s", a.Secret) != "(secret)" {
-		t.Error("an editor has changed it, or it is printed")
+		t.Error("an editor's changes altered the secret, or it is printed")
 	}
 	if c := read("/none"); !c.ACME.Idle || len(c.Absent) != 1 || len(c.Listen) != 2 {
-		t.Errorf("without it an agent does not serve what it has: %+v, %+v", c.ACME, c.Absent)
+		t.Errorf("without the secret, the agent does not serve its stored certificates: %+v, %+v", c.ACME, c.Absent)
 	}
 }
 

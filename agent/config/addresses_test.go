@@ -23,14 +23,14 @@ address = ":80"
 shared = ["10.58.4.100"]
 `
 	for _, tt := range []struct{ name, old, new, want string }{
-		{"a template passes it over", `"10.58.4.1:80"`, `'{{ GetInterfaceIP "eth0" }}:80'`, "node at 10.58.4.1:80"},
-		{"it is no node's own", "4.1:80", "4.100:80", "f:3: node.address 10.58.4.100 is in addresses.shared"},
-		{"nor a listener's", `":80"`, `"10.58.4.100:80"`, `use ":80" for all`},
+		{"a template skips it", `"10.58.4.1:80"`, `'{{ GetInterfaceIP "eth0" }}:80'`, "node at 10.58.4.1:80"},
+		{"it cannot be the node's address", "4.1:80", "4.100:80", "f:3: node.address 10.58.4.100 is in addresses.shared"},
+		{"it cannot be a listener's address", `":80"`, `"10.58.4.100:80"`, `use ":80" for all`},
 		{
-			"nobody listens there", `":80"`, `"10.58.4.1:80"`,
+			"no listener on the shared address", `":80"`, `"10.58.4.1:80"`,
 			"no [[listen]] accepts clients on the shared address",
 		},
-		{"as keepalived writes it", `.100"`, `.100/24"`, `without a prefix length: "10.58.4.100"`},
+		{"in keepalived's notation", `.100"`, `.100/24"`, `without a prefix length: "10.58.4.100"`},
 		{"with a port", `.100"`, `.100:80"`, "without a port"},
 		{"loopback", "10.58.4.100", "127.0.0.1", "use an unused IP address"},
 		{"twice", `.100"`, `.100", "::ffff:10.58.4.100"`, "twice"},

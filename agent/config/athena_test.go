@@ -13,7 +13,7 @@ import (
 func TestAthena01IsOffByDefault(t *testing.T) {
 	a := good(t, "cluster = 'web'", host()).Athena
 	if a.On() || len(a.Listen) != 0 || a.Chain != nil || a.Update != nil {
-		t.Errorf("without [athena] it is %+v", a)
+		t.Errorf("without [athena], got %+v, want the API off", a)
 	}
 }
 
@@ -39,12 +39,12 @@ func TestAthenaSettings(t *testing.T) {
 		summary    string
 	}{
 		{
-			"the defaults: loopback may do all", "listen = '127.0.0.1:4446'",
+			"by default loopback may use every endpoint", "listen = '127.0.0.1:4446'",
 			Athena{Listen: []string{"127.0.0.1:4446"}, Path: "/athena", Balance: loop, Status: loop, Update: loop, Mirror: loop},
 			"; Athena API on 127.0.0.1:4446/athena",
 		},
 		{
-			"several addresses, one by a template", `listen = ['{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address" }}:4446', '[::1]:4446', '127.0.0.1:4446']
+			"several addresses, one from a template", `listen = ['{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address" }}:4446', '[::1]:4446', '127.0.0.1:4446']
 allow = ['10.58.4.7/24']`,
 			Athena{
 				Listen: []string{"10.58.4.1:4446", "[::1]:4446", "127.0.0.1:4446"}, Path: "/athena",
@@ -53,7 +53,7 @@ allow = ['10.58.4.7/24']`,
 			"; Athena API on 10.58.4.1:4446 and [::1]:4446 and 127.0.0.1:4446/athena",
 		},
 		{
-			"a network for each part", `listen = ':4446'
+			"a network for each endpoint", `listen = ':4446'
 allow = ['10.58.4.0/24']
 allow_update = ['10.58.5.7']
 allow_mirror = []`,
@@ -85,12 +85,12 @@ func TestAthenaErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
 		{"no address", "[athena]\npath = '/ath'", []string{"2: athena.listen is missing: " +
 			`add listen = "10.58.4.1:4446"`}},
-		{"no address in the list", "[athena]\nlisten = []", []string{"3: athena.listen is empty: " +
+		{"an empty address list", "[athena]\nlisten = []", []string{"3: athena.listen is empty: " +
 			`set listen = "10.58.4.1:4446", or remove [athena]`}},
-		{"a number for an address", "[athena]\nlisten = 4446", []string{"3: athena.listen is a " +
+		{"a number as the address", "[athena]\nlisten = 4446", []string{"3: athena.listen is a " +
 			`number: use a list of strings, such as ["10.58.4.1:4446"]`}},
 		{
-			"addresses that are none of this host's, or taken", `[athena]
+			"addresses that are not local or already in use", `[athena]
 listen = [
   '10.9.9.9:4446',
   '10.58.4.1',
@@ -122,26 +122,26 @@ address = '10.58.4.1:80'`,
 			},
 		},
 		{
-			"more addresses than there may be", "[athena]\nlisten = [" + strings.Repeat("':1', ", 17) + "]",
+			"too many addresses", "[athena]\nlisten = [" + strings.Repeat("':1', ", 17) + "]",
 			[]string{"3: athena.listen has 17 addresses: the maximum is 16"},
 		},
 		{"a path without a name", "[athena]\nlisten = ':4446'\npath = '/'", []string{`4: athena.path is "/": use a path with at least one segment, such as "/athena"`}},
-		{"a path that is none", "[athena]\nlisten = ':4446'\npath = 'athena'", []string{`4: athena.path is "athena": use a path that begins with /`}},
+		{"an invalid path", "[athena]\nlisten = ':4446'\npath = 'athena'", []string{`4: athena.path is "athena": use a path that begins with /`}},
 		{
-			"networks that are none", "[athena]\nlisten = ':4446'\nallow = ['inside']\nallow_update = '10.0.0.0/8'",
+			"invalid networks", "[athena]\nlisten = ':4446'\nallow = ['inside']\nallow_update = '10.0.0.0/8'",
 			[]string{
 				`4: athena.allow: "inside" is not a CIDR network or an IP address: ` +
 					`use a value such as "10.58.4.0/24"`,
 			},
 		},
-		{"nobody may do anything", "[athena]\nlisten = ':4446'\nallow = []", []string{
+		{"no client is allowed", "[athena]\nlisten = ':4446'\nallow = []", []string{
 			"4: athena.allow is empty, so no client is allowed: " +
 				`set allow = ["10.58.4.0/24"], or remove [athena]`,
 		}},
-		{"nobody may do anything but one part", "[athena]\nlisten = ':4446'\nallow = []\nallow_status = ['10.0.0.0/8']", nil},
-		{"a key that is misspelt", "[athena]\nlisten = ':4446'\nallow_balanc = []", []string{"4: unknown setting athena.allow_balanc: did you mean allow_balance?"}},
+		{"only one endpoint allows clients", "[athena]\nlisten = ':4446'\nallow = []\nallow_status = ['10.0.0.0/8']", nil},
+		{"a misspelled setting", "[athena]\nlisten = ':4446'\nallow_balanc = []", []string{"4: unknown setting athena.allow_balanc: did you mean allow_balance?"}},
 		{
-			"a member, an origin and a forward that are the engine, which strangers would reach by loopback", `[athena]
+			"a member, origin or fallback that would expose the API through loopback", `[athena]
 listen = '127.0.0.1:4446'
 [[farm]]
 name = 'a'
@@ -170,22 +170,22 @@ func TestAthenaWarnings(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"all may ask, and the applications tell", "[athena]\nlisten = ':4446'\nallow = ['0.0.0.0/0']\nallow_update = ['10.58.4.0/24']\nallow_mirror = []", nil},
-		{"all may tell, and only this host can reach it", "[athena]\nlisten = ['127.0.0.1:4446', '[::1]:4446']\nallow = ['0.0.0.0/0', '::/0']", nil},
+		{"anyone may query, only applications may update", "[athena]\nlisten = ':4446'\nallow = ['0.0.0.0/0']\nallow_update = ['10.58.4.0/24']\nallow_mirror = []", nil},
+		{"anyone may update, but the listener is local", "[athena]\nlisten = ['127.0.0.1:4446', '[::1]:4446']\nallow = ['0.0.0.0/0', '::/0']", nil},
 		{
-			"everybody may tell", "[athena]\nlisten = ['127.0.0.1:4446', '10.58.4.1:4446']\nallow = ['10.0.0.0/8', '::/0']",
+			"anyone may update", "[athena]\nlisten = ['127.0.0.1:4446', '10.58.4.1:4446']\nallow = ['10.0.0.0/8', '::/0']",
 			[]string{"4: athena.allow allows all addresses and athena.listen is reachable from " +
 				"other hosts, so any client can take all members out of service: " +
 				"list only trusted networks, or listen on 127.0.0.1"},
 		},
 		{
-			"everybody may tell, as a part of its own", "[athena]\nlisten = ':4446'\nallow_update = ['0.0.0.0/0']",
+			"anyone may update, set for that endpoint", "[athena]\nlisten = ':4446'\nallow_update = ['0.0.0.0/0']",
 			[]string{"4: athena.allow_update allows all addresses and athena.listen is reachable " +
 				"from other hosts, so any client can take all members out of service: " +
 				"list only trusted networks, or listen on 127.0.0.1"},
 		},
 		{
-			"nobody can reach it", "[athena]\nlisten = '10.58.4.1:4446'",
+			"an external listener that allows only loopback", "[athena]\nlisten = '10.58.4.1:4446'",
 			[]string{"2: athena.allow permits only loopback, so other hosts cannot use " +
 				"athena.listen 10.58.4.1:4446: " +
 				`add the clients' network, as in allow = ["10.58.4.0/24"], or listen on 127.0.0.1`},
@@ -195,7 +195,7 @@ func TestAthenaWarnings(t *testing.T) {
 	}
 }
 
-// A balancer that programs ask and that proxies nothing is an agent, too.
+// An agent that only serves the Athena API and proxies nothing is valid.
 func TestAthenaAloneNeedsNoListen(t *testing.T) {
 	text := "cluster = 'jobs'\n[athena]\nlisten = '127.0.0.1:4446'\n[[farm]]\nname = 'jobs'\nmember = [ { name = 'a', url = 'http://a' } ]\n"
 	if got := found(t, text, host(), ForRun()); got != nil {

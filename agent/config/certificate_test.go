@@ -18,10 +18,11 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// today is when the files of these tests are read.
+// today is the current time in these tests.
 func today() time.Time { return time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC) }
 
-// newPair returns a certificate of its own for a name, valid from a day ago for that many days from now, and its key.
+// newPair returns a self-signed certificate for a name, and its key. It is valid from a day ago
+// until the given number of days from now.
 func newPair(t testing.TB, name string, days int) (cert, key []byte) {
 	t.Helper()
 	template := &x509.Certificate{
@@ -35,12 +36,12 @@ func newPair(t testing.TB, name string, days int) (cert, key []byte) {
 	return pair.CertPEM, pair.KeyPEM
 }
 
-// withFiles gives a host files with certificates.
+// withFiles adds certificate files to a host.
 func withFiles(t testing.TB, e Env) Env {
 	good, goodKey := newPair(t, "www.example.com", 90)
 	soon, soonKey := newPair(t, "soon.example.com", 13)
 	old, oldKey := newPair(t, "old.example.com", -1)
-	past, pastKey := newPair(t, "www.example.com", -1) // as good, before
+	past, pastKey := newPair(t, "www.example.com", -1) // already expired
 	e.Now = today()
 	files := map[string][]byte{
 		"/c/good.pem": good, "/c/good.key": goodKey, "/c/soon.pem": soon, "/c/soon.key": soonKey,
@@ -59,7 +60,8 @@ func withFiles(t testing.TB, e Env) Env {
 	return e
 }
 
-// withAnyFile gives a host every file that could be named: a key if it is called so, else a certificate.
+// withAnyFile makes every file exist on a host: a key if its name suggests one, or else a
+// certificate.
 func withAnyFile(t testing.TB, e Env) Env {
 	cert, key := newPair(t, "www.example.com", 90)
 	e.Now = today()
@@ -81,7 +83,7 @@ func withAnyFile(t testing.TB, e Env) Env {
 func TestCertificateErrors(t *testing.T) {
 	listen := "[[listen]]\naddress = ':443'\ncertificates = [\n"
 	for _, row := range []struct{ name, text, want string }{
-		{"a good pair", listen + "{ cert = '/c/good.pem', key = '/c/good.key' } ]", ""},
+		{"a valid pair", listen + "{ cert = '/c/good.pem', key = '/c/good.key' } ]", ""},
 		{"one file for both", listen + "{ cert = '/c/both.pem', key = '/c/both.pem' } ]", ""},
 		{
 			"no certificates", "[[listen]]\naddress = ':443'\ncertificates = []",
@@ -104,12 +106,12 @@ func TestCertificateErrors(t *testing.T) {
 			`5: listen.certificates.cert is "good.pem": use an absolute path`,
 		},
 		{
-			"the second of two is not there", listen + "{ cert = '/c/good.pem', key = '/c/good.key' },\n{ cert = '/c/lost.pem', key = '/c/good.key' } ]",
+			"the second of two is missing", listen + "{ cert = '/c/good.pem', key = '/c/good.key' },\n{ cert = '/c/lost.pem', key = '/c/good.key' } ]",
 			"6: listen.certificates.cert cannot be read: open /c/lost.pem: " +
 				"no such file or directory: correct the path, or give the agent's user read access",
 		},
 		{
-			"a pair of which the halves are of two", listen + "{ cert = '/c/good.pem', key = '/c/soon.key' } ]",
+			"a key that does not match the certificate", listen + "{ cert = '/c/good.pem', key = '/c/soon.key' } ]",
 			`5: listen.certificates "/c/good.pem": the certificate does not match the private ` +
 				"key: use the key that it was issued for",
 		},
@@ -119,7 +121,7 @@ func TestCertificateErrors(t *testing.T) {
 				"the certificate followed by its intermediate certificates",
 		},
 		{
-			"a certificate that is none", listen + "{ cert = '/c/broken.pem', key = '/c/good.key' } ]",
+			"an invalid certificate", listen + "{ cert = '/c/broken.pem', key = '/c/good.key' } ]",
 			`5: listen.certificates "/c/broken.pem": cannot parse certificate 1: `,
 		},
 		{
@@ -128,20 +130,20 @@ func TestCertificateErrors(t *testing.T) {
 				"which is not supported: run 'openssl pkey -in /c/secret.key -out ",
 		},
 		{
-			"an unknown key of a certificate", listen + "{ cert = '/c/good.pem', key = '/c/good.key', ca = 'x' } ]",
+			"an unknown certificate setting", listen + "{ cert = '/c/good.pem', key = '/c/good.key', ca = 'x' } ]",
 			"5: unknown setting listen.certificates.ca: ",
 		},
 		{
-			"authorities that are not there", "[node]\nca = '/c/lost.pem'",
+			"a missing CA file", "[node]\nca = '/c/lost.pem'",
 			"3: node.ca cannot be read: open /c/lost.pem: no such file or directory: " +
 				"correct the path, or give the agent's user read access",
 		},
 		{
-			"a relative path of authorities", "[node]\nca = 'lost.pem'",
+			"a relative CA path", "[node]\nca = 'lost.pem'",
 			`3: node.ca is "lost.pem": use an absolute path`,
 		},
 		{
-			"authorities that are none", "[node]\nca = '/c/text'",
+			"an invalid CA file", "[node]\nca = '/c/text'",
 			`3: node.ca "/c/text": no PEM certificate found: ` +
 				"use the certificate file of the CA that signed the certificates",
 		},
@@ -181,7 +183,7 @@ func TestCertificateWarnings(t *testing.T) {
 	want = []string{"f:5: listen.certificates /c/past.pem has expired, " +
 		"and another certificate covers its names: remove it"}
 	if d := cmp.Diff(want, c.Warnings); d != "" {
-		t.Errorf("beside its successor (-want +got):\n%s", d)
+		t.Errorf("with its replacement present (-want +got):\n%s", d)
 	}
 	early := withFiles(t, host())
 	early.Now = today().AddDate(0, 0, -2)
@@ -204,7 +206,7 @@ func TestCertificatesOnRealFileSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := readFile(file); err != nil || len(text) != 3 {
-		t.Errorf("a file gives %q, %v", text, err)
+		t.Errorf("readFile = %q, %v, want 3 bytes", text, err)
 	}
 	for name, want := range map[string]string{large: "the maximum is 16777216", pipe: "is not a regular file", dir: "is not a regular file"} {
 		if _, err := readFile(name); err == nil || !strings.Contains(err.Error(), want) {

@@ -10,19 +10,19 @@ import (
 func TestSessionWarnings(t *testing.T) {
 	for _, row := range []struct{ name, chain, want string }{
 		{"both without a name", "bySession, auto, addSession", ""},
-		{"both with one", "bySession srv, auto, addSession srv Max-Age=3600", ""},
+		{"both with a name", "bySession srv, auto, addSession srv Max-Age=3600", ""},
 		{"the order of the two does not matter", "addSession, bySession, auto", ""},
-		{"an application that writes mod_backhand's form", "bySession, auto", ""},
-		{"also by its name", "bySession PHPSESSID=, auto", ""},
-		{"also by a name of its own", "bySession shop, auto", ""},
-		{"the application's cookie goes before ours", "bySession shop, bySession BACKHAND, auto, addSession", ""},
+		{"an application that writes mod_backhand's format", "bySession, auto", ""},
+		{"mod_backhand's format with its name given", "bySession PHPSESSID=, auto", ""},
+		{"mod_backhand's format with a custom name", "bySession shop, auto", ""},
+		{"the application's cookie comes before the agent's", "bySession shop, bySession BACKHAND, auto, addSession", ""},
 		{
-			"a name that PHP has", "bySession PHPSESSID, auto, addSession PHPSESSID",
+			"PHP's cookie name", "bySession PHPSESSID, auto, addSession PHPSESSID",
 			`"addSession PHPSESSID": PHP may set a cookie with this name, so backhand will use a ` +
 				`different name; use "bySession" and "addSession" without a name`,
 		},
 		{
-			"one reads what the other does not give", "bySession PHPSESSID, auto, addSession",
+			"one step reads a cookie that the other does not set", "bySession PHPSESSID, auto, addSession",
 			`"bySession PHPSESSID" does not read the cookie that "addSession" sets: use "bySession"`,
 		},
 		{
@@ -30,24 +30,24 @@ func TestSessionWarnings(t *testing.T) {
 			`"bySession" does not read the cookie that "addSession srv" sets: use "bySession srv"`,
 		},
 		{
-			"a cookie that only we give", "bySession BACKHAND, auto",
+			"a cookie that only the agent sets", "bySession BACKHAND, auto",
 			`"bySession BACKHAND" never finds a member: the cookie BACKHAND does not identify ` +
 				"one, and no addSession sets it; " +
 				`use "bySession" here and add "addSession" at the end of the chain`,
 		},
 		{
-			"a cookie with a form of its own", "bySession JSESSIONID, auto",
+			"a cookie with a custom format", "bySession JSESSIONID, auto",
 			`"bySession JSESSIONID" never finds a member: the cookie JSESSIONID does not identify ` +
 				"one, and no addSession sets it; " +
 				`use "bySession" here and add "addSession" at the end of the chain`,
 		},
 		{
-			"nobody reads it", "auto, addSession",
+			"no step reads the cookie", "auto, addSession",
 			`"addSession" sets a cookie that no step reads; ` +
 				`add "bySession" before the steps that choose a member`,
 		},
 		{
-			"the member is gone before", "byAge, byRandom, byLogWindow, bySession, addSession",
+			"an earlier step drops the member", "byAge, byRandom, byLogWindow, bySession, addSession",
 			`"bySession" comes after "byLogWindow", ` +
 				"which may drop the member that holds the session: move it earlier",
 		},
@@ -86,7 +86,7 @@ chain = ['bySession BACKHAND', 'auto']
 	}
 }
 
-// warnings returns what is odd about a file, with the line.
+// warnings returns the warnings about a configuration, with their line numbers.
 func warnings(t *testing.T, text string) []string {
 	t.Helper()
 	var got []string

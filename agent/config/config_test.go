@@ -43,7 +43,7 @@ func host(addrs ...string) Env {
 	return e
 }
 
-// found parses the text and returns the mistakes without the file's name.
+// found parses the text and returns the errors without the file name.
 func found(t *testing.T, text string, env Env, opts ...Option) []string {
 	t.Helper()
 	_, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
@@ -61,12 +61,12 @@ func found(t *testing.T, text string, env Env, opts ...Option) []string {
 	return out
 }
 
-// good parses a text that has no mistake.
+// good parses a configuration that must be valid.
 func good(t *testing.T, text string, env Env, opts ...Option) *Config {
 	t.Helper()
 	c, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
 	if err != nil {
-		t.Fatalf("a mistake in a good file:\n%v\nthe file:\n%s", err, text)
+		t.Fatalf("unexpected error:\n%v\nconfiguration:\n%s", err, text)
 	}
 	return c
 }
@@ -124,7 +124,7 @@ farm = "web"
 `
 	c := good(t, text, host("10.58.4.1/24"))
 	if c.Node.Name != "www1" || !c.Node.TLS || c.Node.Address.String() != "10.58.4.1:443" || c.Node.StateDir != "/var/lib/backhand" {
-		t.Errorf("node is %+v", c.Node)
+		t.Errorf("unexpected node settings: %+v", c.Node)
 	}
 	want := Gossip{
 		Send:     c.Gossip.Send,
@@ -142,13 +142,13 @@ farm = "web"
 	}
 	r := c.Route[0]
 	if r.Path != "/app" || r.Host[0] != "www.example.com" || r.WhenEmpty != "" {
-		t.Errorf("route is %+v", r)
+		t.Errorf("unexpected route settings: %+v", r)
 	}
 	if d := cmp.Diff(candidacy.DefaultChain(), r.Chain.Text()); d != "" {
 		t.Errorf("chain (-default +got):\n%s", d)
 	}
 	if c.Status.Path != "/backhand/" || len(c.Status.Allow) != 2 || !c.Status.Allow[0].Contains(netip.MustParseAddr("127.0.0.1")) {
-		t.Errorf("status is %+v", c.Status)
+		t.Errorf("unexpected status settings: %+v", c.Status)
 	}
 	proxy := Proxy{
 		Tries: 3, Upgrade: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
@@ -198,22 +198,23 @@ farm = "a"
 error_on = []
 [node.x]
 `
-	// The last line makes "node" a table of both spellings, which is no TOML; without it the file is good.
+	// The last line defines the table "node" a second time, which is invalid TOML. Without that
+	// line the file is valid.
 	if got := found(t, text, host("10.58.4.1/24")); len(got) == 0 {
-		t.Error("a table that is defined twice is no mistake")
+		t.Error("got no error for a table that is defined twice")
 	}
 	text = strings.TrimSuffix(text, "[node.x]\n")
 	text = strings.Replace(text, "node.name", "node.address = '10.58.4.1:80'\nnode.name", 1)
 	c := good(t, text, host("10.58.4.1/24"))
 	if c.Node.Name != "a" || c.Node.Zone != "rack1" || c.Node.StateDir != "/srv/backhand" {
-		t.Errorf("node is %+v", c.Node)
+		t.Errorf("unexpected node settings: %+v", c.Node)
 	}
 	labels := []node.Label{{Key: "a.b", Value: "ü=1"}, {Key: "gpu"}, {Key: "rack", Value: "r1"}}
 	if d := cmp.Diff(labels, c.Node.Labels); d != "" || c.Node.Speed != 123.5 {
 		t.Errorf("speed is %v, labels (-want +got):\n%s", c.Node.Speed, d)
 	}
 	if m := c.Farm[0].Member; m[0].Capacity != 2.5 || m[1].Capacity != 0 {
-		t.Errorf("the members are %+v", m)
+		t.Errorf("unexpected members: %+v", m)
 	}
 	errorOn := [][]int{{500, 502, 503, 504}, {503, 599}, {}}
 	if d := cmp.Diff(errorOn, [][]int{c.Route[0].ErrorOn, c.Route[1].ErrorOn, c.Route[2].ErrorOn}); d != "" {
@@ -221,13 +222,13 @@ error_on = []
 	}
 	a, b := c.Serve[0], c.Serve[1]
 	if a.Capacity != 2.5 || a.Workers != 150 || a.Check != "/health?deep=1" || a.StatusURL.String() != "http://localhost:8080/server-status?auto" {
-		t.Errorf("the first serve is %+v", a)
+		t.Errorf("unexpected first [[serve]]: %+v", a)
 	}
 	if b.Capacity != 8 || !b.Default || a.Default || b.Origin.String() != "http://[::1]:8081" {
-		t.Errorf("the second serve is %+v", b)
+		t.Errorf("unexpected second [[serve]]: %+v", b)
 	}
 	if c.Log.Access != "-" || c.Proxy.Tries != 5 || c.Proxy.Drain != 0 || c.Proxy.Idle != time.Hour || len(c.Proxy.TrustedProxies) != 1 {
-		t.Errorf("log is %+v, proxy %+v", c.Log, c.Proxy)
+		t.Errorf("unexpected settings: log %+v, proxy %+v", c.Log, c.Proxy)
 	}
 }
 
@@ -235,7 +236,7 @@ func TestHashCoversFileContents(t *testing.T) {
 	a, b := good(t, "cluster = 'web'", host()), good(t, "cluster = 'web'", host())
 	other := good(t, "cluster = 'web' ", host())
 	if a.Hash != b.Hash || a.Hash == other.Hash {
-		t.Errorf("hashes are %x and %x of one text, %x of another", a.Hash, b.Hash, other.Hash)
+		t.Errorf("got hashes %x and %x for one text and %x for another, want only the first two equal", a.Hash, b.Hash, other.Hash)
 	}
 }
 
@@ -256,24 +257,25 @@ func TestRunAndAnnounceRequirements(t *testing.T) {
 		t.Errorf("ForAnnounce (-want +got):\n%s", d)
 	}
 	if got := found(t, text+"[[listen]]\naddress = ':80'", host(), ForRun()); got != nil {
-		t.Errorf("a file with [[listen]] gives %q", got)
+		t.Errorf("with [[listen]]: got errors %q, want none", got)
 	}
-	// Here the web server keeps port 80, and the file may still have the [[listen]] of the other hosts.
+	// Here the web server keeps port 80, and the file may still contain the other hosts'
+	// [[listen]].
 	announced := text + "node.address = '10.58.4.1:80'\ngossip = { send = ['239.255.221.20:4445'], accept = ['10.58.4.0/24'] }\n" +
 		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n[[listen]]\naddress = ':80'\n"
 	if got := found(t, announced, host("10.58.4.1/24"), ForAnnounce()); got != nil {
-		t.Errorf("a web server that is announced gives %q", got)
+		t.Errorf("announcing a web server: got errors %q, want none", got)
 	}
 	if got := found(t, announced, host("10.58.4.1/24"), ForRun()); len(got) != 1 || !strings.Contains(got[0],
 		"points to this agent") {
-		t.Errorf("the same file gives an agent that takes requests %q", got)
+		t.Errorf("running a proxy with the same file: got errors %q, want one about the origin", got)
 	}
 }
 
 func TestLoad(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backhand.toml")
 	if _, err := Load(file, candidacy.Builtin()); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a file that is not there gives %v", err)
+		t.Errorf("missing file: got %v, want os.ErrNotExist", err)
 	}
 	text := "cluster = 'web'\n[node]\naddress = '{{ GetAllInterfaces | include \"name\" \"^lo$\" | " +
 		"include \"network\" \"127.0.0.0/8\" | limit 1 | attr \"address\" }}:80'\nstate_dir = '" + t.TempDir() + "/new/dir'\n[gossip]\n" +
@@ -286,13 +288,13 @@ func TestLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.Path != file || c.Node.Address.String() != "127.0.0.1:80" || c.Node.Name == "" {
-		t.Errorf("path is %q, node %+v", c.Path, c.Node)
+		t.Errorf("unexpected path %q or node %+v", c.Path, c.Node)
 	}
 	if err := os.WriteFile(file, []byte(text+strings.Repeat("#", MaxFileSize)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Load(file, candidacy.Builtin()); err == nil || !strings.Contains(err.Error(), "too large") {
-		t.Errorf("a large file gives %v", err)
+		t.Errorf("large file: got %v, want \"too large\"", err)
 	}
 }
 
@@ -308,11 +310,11 @@ func TestStateDirOnRealFileSystem(t *testing.T) {
 	for _, dir := range []string{file, file + "/below"} {
 		got := good(t, "cluster = 'web'\nnode.state_dir = '"+dir+"'", env).Warnings
 		if len(got) != 1 || !strings.Contains(got[0], "2: node.state_dir ") || !strings.Contains(got[0], "not a directory") {
-			t.Errorf("%s as state_dir gives %q", dir, got)
+			t.Errorf("state_dir %s: got %q, want \"not a directory\"", dir, got)
 		}
 	}
 	if env.CPUs < 1 {
-		t.Errorf("there are %v CPUs", env.CPUs)
+		t.Errorf("got %v CPUs, want at least 1", env.CPUs)
 	}
 }
 
@@ -323,7 +325,7 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 	models, err := filepath.Glob("../../contrib/examples/athena/*.toml")
 	if err != nil || len(models) != 5 {
-		t.Fatalf("files of mod_athena's models are %q, %v; want five", models, err)
+		t.Fatalf("got the mod_athena model files %q, %v; want five", models, err)
 	}
 	files = append(files, models...)
 	hosts := map[string]Env{
@@ -347,12 +349,12 @@ func TestExamplesAreValid(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.Contains(string(text), "\n[[policy]]") {
-			continue // no agent's file, but a scenario of the simulator's, which tests it
+			continue // a simulator scenario, which the simulator's tests cover
 		}
 		t.Run(filepath.Base(f), func(t *testing.T) {
 			env, ok := hosts[filepath.Base(f)]
 			if !ok {
-				t.Fatal("nothing says on which host this example is to be read: add it above")
+				t.Fatal("this example has no host: add one above")
 			}
 			opt := ForRun()
 			if strings.HasPrefix(filepath.Base(f), "announce") {
@@ -361,7 +363,7 @@ func TestExamplesAreValid(t *testing.T) {
 			c := good(t, string(text), env, opt)
 			for _, w := range c.Warnings {
 				if !strings.Contains(w, "not authenticated") && !strings.Contains(w, "route.chain sorts") {
-					t.Errorf("an example has the warning %q", w)
+					t.Errorf("unexpected warning %q", w)
 				}
 			}
 		})

@@ -18,7 +18,7 @@ import (
 
 const firstCookieKey, secondCookieKey = "correct-horse-battery-staple", "0123456789abcdef"
 
-// withCookieKeys gives a host files with keys of cookies.
+// withCookieKeys adds cookie key files to a host.
 func withCookieKeys(e Env) Env {
 	many := ""
 	for i := range 17 {
@@ -52,13 +52,13 @@ func TestCookieErrors(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"the file alone", "key_file = '/etc/backhand/cookie.keys'", nil},
-		{"a name of its own", "name = '__Host-QoS'\nkey_file = '/etc/backhand/cookie.keys'", nil},
+		{"only a key file", "key_file = '/etc/backhand/cookie.keys'", nil},
+		{"a custom name", "name = '__Host-QoS'\nkey_file = '/etc/backhand/cookie.keys'", nil},
 		{"sixteen keys", "key_file = '/k/sixteen'", nil},
 		{"nothing", "", []string{"2: cookie.key_file is missing: " +
 			`add key_file = "/etc/backhand/cookie.keys", a file with one key per line`}},
 		{
-			"a name that is none", "name = 'a b'\nkey_file = '/etc/backhand/cookie.keys'",
+			"an invalid name", "name = 'a b'\nkey_file = '/etc/backhand/cookie.keys'",
 			[]string{`3: cookie.name is "a b": use at most 64 letters, digits, hyphens and underscores`},
 		},
 		{
@@ -71,11 +71,11 @@ func TestCookieErrors(t *testing.T) {
 				"letters, digits, hyphens and underscores"},
 		},
 		{
-			"a key where its file should be", "key_file = '" + firstCookieKey + "'",
+			"a key instead of a path", "key_file = '" + firstCookieKey + "'",
 			[]string{"3: cookie.key_file is not an absolute path: use the path of a file such as " +
 				`"/etc/backhand/cookie.keys"; never put the key itself in the configuration file`},
 		},
-		{"no string", "key_file = 3", []string{"3: cookie.key_file is a number: " +
+		{"not a string", "key_file = 3", []string{"3: cookie.key_file is a number: " +
 			`use a string, such as "/etc/backhand/cookie.keys"`}},
 		{
 			"no such file", "key_file = '/k/none'",
@@ -83,7 +83,7 @@ func TestCookieErrors(t *testing.T) {
 				"correct the path, or give the agent's user read access"},
 		},
 		{
-			"a file that everybody can read", "key_file = '/k/open'",
+			"a world-readable file", "key_file = '/k/open'",
 			[]string{"3: cookie.key_file: /k/open has mode 0644, which lets other users read it " +
 				"or its group write it: " +
 				"run chmod 640 /k/open; if it may have been exposed, create a new key"},
@@ -99,7 +99,7 @@ func TestCookieErrors(t *testing.T) {
 				"the maximum for a key file is 65536 bytes"},
 		},
 		{
-			"all mistakes of a key file, with its own lines, and behind those of the file that names it",
+			"all key file errors, with their own line numbers, after the configuration's errors",
 			"key_file = '/k/bad'\nkeyfile = 'x'",
 			[]string{
 				"4: unknown setting cookie.keyfile: did you mean key_file?",
@@ -124,13 +124,13 @@ func TestCookieErrors(t *testing.T) {
 			}
 			for _, line := range got {
 				if strings.Contains(line, "horse") {
-					t.Errorf("it shows a key: %s", line)
+					t.Errorf("the error reveals a key: %s", line)
 				}
 			}
 		})
 	}
 	if got := found(t, "cluster = 'web'\n[cookie]\nkey_file = '/k/worse'", withCookieKeys(host())); len(got) != 20 {
-		t.Errorf("%d mistakes are told of a file that is something else", len(got))
+		t.Errorf("got %d errors for a file that is not a key file, want 20", len(got))
 	}
 }
 
@@ -140,7 +140,7 @@ func TestCookieSettings(t *testing.T) {
 		"origin = 'http://127.0.0.1:80'\n[node]\naddress = '127.0.0.1:81'"
 	c := good(t, text, withCookieKeys(host()))
 	if c.Cookie == nil || fmt.Sprint(c.Cookie) != "cookie athena, 2 keys" {
-		t.Fatalf("the cookie is %v", c.Cookie)
+		t.Fatalf("got %v, want cookie athena, 2 keys", c.Cookie)
 	}
 	now := time.Unix(1_790_000_000, 0)
 	in := Instruction{Do: proxy.Stick, Target: "app1", Expires: now.Add(time.Hour)}
@@ -154,19 +154,19 @@ func TestCookieSettings(t *testing.T) {
 		}
 		own, err := c.Cookie.Sign(in, now)
 		if isFirst := key == firstCookieKey; err != nil || (own == value) != isFirst {
-			t.Errorf("signed by %s is %s, and by the file %s, %v", key, value, own, err)
+			t.Errorf("key %s signs %s and the configuration signs %s, %v; want them equal only for the first key", key, value, own, err)
 		}
 	}
 	if good(t, "cluster = 'web'", host()).Cookie != nil {
-		t.Error("there is a cookie without [cookie]")
+		t.Error("a cookie is configured without [cookie]")
 	}
 	odd := good(t, "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'", withCookieKeys(host())).Warnings
 	if len(odd) != 1 || odd[0] != "f:2: [cookie] has no effect without a [[route]]" {
-		t.Errorf("without a route the warnings are %q", odd)
+		t.Errorf("without a route: got warnings %q, want one that [cookie] has no effect", odd)
 	}
 }
 
-// The commands look at the key file alone, and at nothing else of the file that names it.
+// The cookie commands read only the key file and ignore the rest of the configuration.
 func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode fs.FileMode) string {
@@ -196,11 +196,11 @@ func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 	}
 	if _, err := CookieOf(filepath.Join(dir, "none")); err == nil || !strings.HasSuffix(err.Error(),
 		"(use --key-file to name the key file directly)") {
-		t.Errorf("no file gives %v", err)
+		t.Errorf("missing file: got %v, want a hint about --key-file", err)
 	}
 }
 
-// What is taken for a file of keys has keys that an application can read, each once.
+// An accepted key file contains only keys that an application can read, without duplicates.
 func FuzzCookieKeys(f *testing.F) {
 	f.Add("# a\n" + firstCookieKey + "\r\n" + secondCookieKey)
 	f.Fuzz(func(t *testing.T, text string) {
@@ -211,7 +211,7 @@ func FuzzCookieKeys(f *testing.F) {
 		seen := map[string]bool{}
 		for _, k := range keys {
 			if len(k) < minCookieKeyLen || len(k) > maxCookieKeyLen || seen[string(k)] || strings.ContainsAny(string(k), " \t\r\n#") {
-				t.Errorf("%q is taken for a key", k)
+				t.Errorf("accepted the invalid or duplicate key %q", k)
 			}
 			seen[string(k)] = true
 		}
@@ -221,7 +221,7 @@ func FuzzCookieKeys(f *testing.F) {
 	})
 }
 
-// The example is one of the application's as well: it names the default.
+// The example names the default cookie explicitly.
 func TestCookieExample(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/examples/cookie.toml")
 	if err != nil {

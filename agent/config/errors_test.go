@@ -7,21 +7,21 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Each text follows a first line that says cluster = "web", so that it begins on line 2, and is read on a host with lo
-// 127.0.0.1, eth0 10.58.4.1 and eth1 10.58.5.1.
+// Each text follows the line cluster = "web", so it begins on line 2. It is parsed on a host with
+// lo 127.0.0.1, eth0 10.58.4.1 and eth1 10.58.5.1.
 type errorCase struct {
 	name, text string
 	want       []string
 }
 
 var errorCases = []errorCase{
-	{"a file with the cluster alone is good", "", nil},
+	{"a file with only the cluster is valid", "", nil},
 
-	// Keys and types.
-	{"an unknown key that is like another", `[gossip]
+	// Settings and types.
+	{"an unknown setting that resembles another", `[gossip]
 intervall = '1s'`, []string{"3: unknown setting gossip.intervall: did you mean interval?"}},
 	{
-		"an unknown key that is like no other", "[log]\ncolour = 3",
+		"an unknown setting that resembles no other", "[log]\ncolour = 3",
 		[]string{"3: unknown setting log.colour: remove it; log accepts access, format, level, " +
 			"min_duration, min_status, request_headers, response_headers"},
 	},
@@ -36,14 +36,14 @@ listen = 'x'
 			"agent_check, athena, cluster, cookie, farm, gossip, heartbeat, listen, log, mirror, " +
 			"node, proxy, route, serve, status, tracing"},
 	},
-	{"a key of a table at the top", "tries = 3", []string{"2: unknown setting tries: remove it; " +
+	{"a table's setting at the top level", "tries = 3", []string{"2: unknown setting tries: remove it; " +
 		"the top level accepts acme, addresses, agent_check, athena, cluster, cookie, farm, " +
 		"gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status, tracing; " +
 		"tries belongs under proxy"}},
-	{"a quoted key that is not known", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +
+	{"an unknown quoted key", `"tr ies" = 3`, []string{`2: unknown setting "tr ies": ` +
 		"remove it; the top level accepts acme, addresses, agent_check, athena, cluster, cookie, " +
 		"farm, gossip, heartbeat, listen, log, mirror, node, proxy, route, serve, status, tracing"}},
-	{"a dotted key that is not known", "proxy.triess = 3", []string{"2: unknown setting " +
+	{"an unknown dotted key", "proxy.triess = 3", []string{"2: unknown setting " +
 		"proxy.triess: did you mean tries?"}},
 	{"a number for a string", "[node]\nname = 7", []string{"3: node.name is a number: " +
 		`use a string, such as "www1"`}},
@@ -88,12 +88,12 @@ address = 'x'`,
 interval = 5`, []string{`3: gossip.interval is 5 without a unit: use "5s" for seconds`}},
 	{"a bare fraction", `[gossip]
 interval = 0.5`, []string{`3: gossip.interval is 0.5 without a unit: use "0.5s" for seconds`}},
-	{"a number of milliseconds, most likely", "[gossip]\ninterval = 500", []string{
+	{"a bare number that is probably milliseconds", "[gossip]\ninterval = 500", []string{
 		`3: gossip.interval is 500 without a unit: use a duration from 100ms to 1m, such as "1s"`,
 	}},
 	{"a bare number in quotes", `[gossip]
 interval = '5'`, []string{`3: gossip.interval is "5" without a unit: use "5s" for seconds`}},
-	{"no duration", `[proxy]
+	{"an invalid duration", `[proxy]
 idle = 'long'`, []string{`3: proxy.idle is "long", which is not a duration: use a value such as "75s"`}},
 	{"a boolean for a duration", "[proxy]\nidle = true", []string{"3: proxy.idle is a boolean: " +
 		`use a duration, such as "75s"`}},
@@ -135,7 +135,7 @@ address = ':80'`,
 	},
 	{"an empty name", "[node]\nname = ''", []string{"3: node.name has 0 bytes: use 1 to 255 bytes"}},
 	{"a long zone", "[node]\nzone = '" + strings.Repeat("z", 33) + "'", []string{"3: node.zone has 33 bytes: the maximum is 32"}},
-	{"a speed of nothing", "[node]\nspeed = 0", []string{"3: node.speed is 0: " +
+	{"a speed of zero", "[node]\nspeed = 0", []string{"3: node.speed is 0: " +
 		"use a number above 0 and up to 1e+09"}},
 	{"a speed in words", "[node]\nspeed = 'fast'", []string{"3: node.speed is a string: " +
 		"use a number above 0 and up to 1e+09, without quotes"}},
@@ -150,7 +150,7 @@ address = '{{ GetAllInterfaces | include "network" "10.77.0.0/16" | attr "addres
 			"this host has lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
-		"a template of which attr would take the first", `[node]
+		"a template where attr would pick the first of several", `[node]
 address = '{{ GetAllInterfaces | include "network" "10.58.0.0/16" | attr "address" }}:80'`,
 		[]string{"3: node.address: the template matches several addresses: eth0 10.58.4.1, eth1 " +
 			"10.58.5.1: narrow it with include, " +
@@ -173,7 +173,7 @@ address = '{{ GetAllInterfaces | include "name" "eth0" | attr "string" }}:80'`,
 address = '{{ GetAllInterfaces | attr "address" }}'`,
 		[]string{"3: node.address: missing port after the template: use {{ ... }}:80"},
 	},
-	{"a template without end", `[node]
+	{"an unterminated template", `[node]
 address = '{{ GetAllInterfaces :80'`, []string{"3: node.address: the template is not closed: add }}"}},
 	{
 		"a template with an unknown function", `[node]
@@ -208,7 +208,7 @@ accept = []`,
 			`set accept = ["10.58.4.0/24"], the network of the other hosts`},
 	},
 	{
-		"a destination that is none", `node.address = '10.58.4.1:80'
+		"an invalid destination", `node.address = '10.58.4.1:80'
 gossip.accept = ['10.58.4.0/24']
 [[listen]]
 address=':80'
@@ -219,7 +219,7 @@ origin='http://127.0.0.1:8080'
 		nil,
 	},
 	{
-		"destinations of which two are wrong and one is there twice", `node.address = '10.58.4.1:80'
+		"two invalid destinations and a duplicate", `node.address = '10.58.4.1:80'
 gossip.accept = ['10.58.4.0/24']
 gossip.send = [
   '239.255.221.20', # no port
@@ -236,7 +236,7 @@ gossip.send = [
 accept = ['10.58.4.0/33']`, []string{"3: gossip.accept: " +
 		`"10.58.4.0/33" is not a CIDR network or an IP address: use a value such as "10.58.4.0/24"`}},
 	{
-		"an interface that is not there", `[gossip]
+		"a missing interface", `[gossip]
 interface = 'wlan0'`,
 		[]string{`3: gossip.interface "wlan0" does not exist on this host: ` +
 			"use one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
@@ -248,7 +248,7 @@ source = '10.9.9.9'`,
 			"use one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 	{
-		"a source that is no address", `[gossip]
+		"a source that is not an address", `[gossip]
 source = 'fe80::1%eth0'`,
 		[]string{`3: gossip.source is "fe80::1%eth0": ` +
 			"use an address of this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
@@ -256,7 +256,7 @@ source = 'fe80::1%eth0'`,
 
 	// Serve and farm.
 	{
-		"serve without anything", `node.address = '10.58.4.1:80'
+		"an empty serve table", `node.address = '10.58.4.1:80'
 [[serve]]`,
 		[]string{
 			`3: serve.farm is missing: add farm = "web"`,
@@ -286,7 +286,7 @@ default = true`,
 		},
 	},
 	{
-		"values of serve", `node.address = '10.58.4.1:80'
+		"invalid serve values", `node.address = '10.58.4.1:80'
 [[serve]]
 farm = 'farm of a name with more than thirty-two bytes'
 origin = '8080'
@@ -315,7 +315,7 @@ capacity = inf`,
 		[]string{"6: serve.capacity is +Inf: use a number above 0 and up to 1e+06"},
 	},
 	{
-		"origins that are no base", `[[farm]]
+		"origins that are not base URLs", `[[farm]]
 name = 'a'
 member = [
 { name = 'a', url = 'http://a:80/path?query' },
@@ -351,7 +351,7 @@ origin = 'http://a:80?'`,
 		},
 	},
 	{
-		"an origin that is our own listener on all addresses", `node.address = '10.58.4.1:80'
+		"an origin that is the agent's own wildcard listener", `node.address = '10.58.4.1:80'
 [[serve]]
 farm = 'a'
 origin = 'http://127.0.0.1'
@@ -361,7 +361,7 @@ address = ':80'`,
 			`":80": use the web server's address, and run the web server on another port`},
 	},
 	{
-		"an origin that is our own listener by the host's name", `node.address = '10.58.4.1:80'
+		"an origin that is the agent's own listener by host name", `node.address = '10.58.4.1:80'
 [[serve]]
 farm = 'a'
 origin = 'http://WWW1:80'
@@ -391,7 +391,7 @@ address = '0.0.0.0:90'`,
 		nil,
 	},
 	{
-		"a member that is our own listener", `[[farm]]
+		"a member that is the agent's own listener", `[[farm]]
 name = 'a'
 [[farm.member]]
 name = 'me'
@@ -426,7 +426,7 @@ member = 3`,
 	},
 
 	{
-		"a capacity of a member that is none", `[[farm]]
+		"an invalid member capacity", `[[farm]]
 name = 'a'
 member = [
 { name = 'a', url = 'http://a', capacity = 8 },
@@ -473,16 +473,16 @@ allow = ['10.0.0.0/8', 'all']`,
 				`use ["0.0.0.0/0", "::/0"] to match all addresses`,
 		},
 	},
-	{"a status page that takes everything", "[status]\npath = '/'", []string{`3: status.path is "/": use a path that begins and ends with /, such as "/backhand/"`}},
+	{"a status path that covers everything", "[status]\npath = '/'", []string{`3: status.path is "/": use a path that begins and ends with /, such as "/backhand/"`}},
 	{"a relative log", `[log]
 access = 'log'`, []string{`3: log.access is "log": use an absolute path, or "-" for standard output`}},
-	{"a proxy that is no address", `[proxy]
+	{"a trusted proxy that is not an address", `[proxy]
 trusted_proxies = ['a']`, []string{"3: proxy.trusted_proxies: " +
 		`"a" is not a CIDR network or an IP address: use a value such as "10.58.4.0/24"`}},
 
-	// Spellings of TOML.
+	// TOML syntax variants.
 	{
-		"a string that has lines like headers", `[node]
+		"a string with lines that look like headers", `[node]
 name = '''
 [[route]]
 [x]
@@ -505,7 +505,7 @@ tries = 0`,
 			`5: route.path is "c": use a path that begins with /`,
 		},
 	},
-	{"headers with blanks and quotes", "  [ \"proxy\" ] # [x]\n  tries = 0\n\t[[ listen ]]\naddress=':0'", []string{
+	{"headers with spaces and quotes", "  [ \"proxy\" ] # [x]\n  tries = 0\n\t[[ listen ]]\naddress=':0'", []string{
 		"3: proxy.tries is 0: use a number from 1 to 16",
 		`5: listen.address: the port is "0": use a number from 1 to 65535`,
 	}},
@@ -525,9 +525,9 @@ farm = 'a'`,
 		[]string{`10: route.farm is a number: use a string, such as "web"`},
 	},
 
-	// What is no TOML.
+	// Invalid TOML.
 	{
-		"a value that is missing", `[node]
+		"a missing value", `[node]
 name =
 [proxy]
 tries = 0`,
@@ -548,12 +548,12 @@ tries = 0
 		[]string{"", "7: proxy.tries is 0: use a number from 1 to 16"},
 	},
 	{
-		"more lines that look like headers than we look at", "[node]\nname = [\n" + strings.Repeat("['x'],\n", 250) + "]",
+		"more header-like lines than the parser examines", "[node]\nname = [\n" + strings.Repeat("['x'],\n", 250) + "]",
 		[]string{"2: invalid TOML: more than 200 lines start with [ but are not table headers: " +
 			"fix this first so that the rest of the file can be checked"},
 	},
 	{
-		"a table that is there twice", `[log]
+		"a duplicate table", `[log]
 access = 'a'
 [log]
 access = '-'
@@ -565,7 +565,7 @@ access = '-'
 
 func TestErrors(t *testing.T) { runErrorCases(t, errorCases) }
 
-// An empty wanted line stands for any.
+// An empty expected line matches any line.
 func runErrorCases(t *testing.T, rows []errorCase) {
 	t.Helper()
 	for _, row := range rows {

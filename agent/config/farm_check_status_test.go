@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// wrongStatuses are the mistakes of a list with each of them.
+// wrongStatuses returns the expected errors for a list of invalid statuses.
 func wrongStatuses() (all []string) {
 	const some = `a status from 200 to 599, or a range such as "200-299"`
 	for _, e := range []struct{ line, shown string }{
@@ -31,7 +31,7 @@ func wrongStatuses() (all []string) {
 	return all
 }
 
-// Of whatever may stand in the list, both ends of the range are in the set, and what is next to them is not.
+// For any accepted range, the set contains both ends and excludes their neighbors.
 func FuzzStatusRange(f *testing.F) {
 	for _, s := range []string{"200-299", "401", "599-600", "299-200", "200-200-200", "-", "２００", "0200", "+200", ""} {
 		f.Add(s)
@@ -44,7 +44,7 @@ func FuzzStatusRange(f *testing.F) {
 		var set StatusSet
 		set.add(from, to)
 		if from < 200 || to > 599 || from > to || !set.Has(from) || !set.Has(to) || set.Has(from-1) || set.Has(to+1) {
-			t.Errorf("%q is %d to %d", text, from, to)
+			t.Errorf("%q gives the wrong set for %d to %d", text, from, to)
 		}
 		text = strings.ReplaceAll(strings.Join(strings.Fields(text), ""), "–", "-")
 		if !strings.ContainsAny(text, "xX") && text != fmt.Sprint(from) && text != fmt.Sprintf("%d-%d", from, to) {

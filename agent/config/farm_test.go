@@ -12,11 +12,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// The text begins on line 2, as that of the other mistakes.
+// The text begins on line 2, as in the other error tests.
 func TestFarmErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
 		{
-			"every key of a farm and a member may be there", `[[farm]]
+			"all farm and member settings", `[[farm]]
 name = 'reports'
 chain = ['byStat stat.load1', 'byRandom']
 expect_update = '30s'
@@ -69,7 +69,7 @@ member = [
 			},
 		},
 		{
-			"more labels than a node may have, and long ones", `[[farm]]
+			"too many labels and overlong labels", `[[farm]]
 name = 'a'
 [[farm.member]]
 name = 'x'
@@ -103,7 +103,7 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 			},
 		},
 		{
-			"statuses of checks", `[[farm]]
+			"health check statuses", `[[farm]]
 name = 'a'
 check = '/health'
 check_status = [
@@ -133,7 +133,7 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 			),
 		},
 		{
-			"forwards that are none", `[[farm]]
+			"invalid fallbacks", `[[farm]]
 name = 'a'
 forward_off = 'www.example.com/sorry.html'
 forward_down = 'ftp://a/'
@@ -170,7 +170,7 @@ member = [ { name = 'x', url = 'http://x', forward_down = 'a b' } ]`,
 			},
 		},
 		{
-			"forwards that lead in circles, each told once", `[[farm]]
+			"each fallback cycle is reported once", `[[farm]]
 name = 'a'
 forward_off = 'b'
 forward_down = 'b'
@@ -194,7 +194,7 @@ forward_off = 'a'`,
 			},
 		},
 		{
-			"a forward to nobody, to ourselves, and of a member to its own farm", `[[farm]]
+			"a fallback to an unknown farm, to this agent, and from a member to its own farm", `[[farm]]
 name = 'a'
 forward_off = 'archive'
 forward_down = 'http://10.58.4.1/sorry'
@@ -217,14 +217,14 @@ address = ':80'`,
 			},
 		},
 		{
-			"a farm that says nothing of itself and has no members", `[[farm]]
+			"a farm without settings or members", `[[farm]]
 name = 'a'
 expect_update = '30s'`,
 			[]string{"2: farm.member is missing: " +
 				`add member = [ { name = "app01", url = "http://10.58.4.21:8080" } ]`},
 		},
 		{
-			"a chain of a farm", `[[farm]]
+			"a farm's chain", `[[farm]]
 name = 'a'
 chain = ['byAge 6',
 'byLod']
@@ -277,29 +277,29 @@ listen = '127.0.0.1:4446'
 `, host("10.58.4.1/24"))
 	f := c.Farm[0]
 	if f.ExpectUpdate != 30*time.Second || f.Check != (Check{Path: "/health?deep=1", Status: f.Check.Status, Interval: 500 * time.Millisecond, Rise: 1, Fall: 3}) {
-		t.Errorf("the farm is %+v", f)
+		t.Errorf("unexpected farm: %+v", f)
 	}
 	for status, want := range map[int]bool{
 		0: false, 199: false, 200: true, 203: true, 204: false, 400: false, 401: true, 402: false, 598: false, 599: true, 600: false, 1 << 40: false,
 	} {
 		if got := f.Check.Status.Has(status); got != want {
-			t.Errorf("%d is a good answer: %v", status, got)
+			t.Errorf("Status.Has(%d) = %v", status, got)
 		}
 	}
 	for status, want := range map[int]bool{101: false, 199: false, 200: true, 399: true, 400: false, -1: false} {
 		if got := c.Farm[1].Check.Status.Has(status); got != want {
-			t.Errorf("by default %d is a good answer: %v", status, got)
+			t.Errorf("by default, Status.Has(%d) = %v", status, got)
 		}
 	}
 	if f.Forwards.Off.Farm != "archive" || f.Forwards.Off.URL != nil || f.Forwards.Down.URL.String() != "https://www.example.com/sorry.html" {
-		t.Errorf("its forwards are %+v", f.Forwards)
+		t.Errorf("unexpected fallbacks: %+v", f.Forwards)
 	}
 	if d := cmp.Diff(candidacy.DefaultChain(), f.Chain.Text()); d != "" {
-		t.Errorf("its chain (-default +got):\n%s", d)
+		t.Errorf("chain (-default +got):\n%s", d)
 	}
 	m := f.Member
 	if m[0].Weight != 0.5 || m[0].Capacity != 4 || m[1].Weight != 1 || m[0].Forwards.Down.URL.String() != "http://b:8080/?x=1" || !m[1].Forwards.Down.IsZero() {
-		t.Errorf("its members are %+v", m)
+		t.Errorf("unexpected members: %+v", m)
 	}
 	if d := cmp.Diff([]node.Label{{Key: "gpu"}, {Key: "rack", Value: "7"}}, m[0].Labels); d != "" {
 		t.Errorf("labels (-want +got):\n%s", d)
@@ -310,10 +310,10 @@ listen = '127.0.0.1:4446'
 		}
 	}
 	if a := c.Farm[1]; a.Check != (Check{TCP: true, Interval: time.Second, Rise: 2, Fall: 2}) || a.Chain.Text()[0] != "byRandom" || a.ExpectUpdate != 0 {
-		t.Errorf("the second farm is %+v", a)
+		t.Errorf("unexpected second farm: %+v", a)
 	}
 	if web := c.Farm[2]; len(web.Member) != 0 || web.Check.On() || web.Forwards.Down.Farm != "archive" {
-		t.Errorf("the farm of nodes is %+v", web)
+		t.Errorf("unexpected farm of nodes: %+v", web)
 	}
 }
 
@@ -324,7 +324,7 @@ func TestFarmWarnings(t *testing.T) {
 		want       []string
 	}{
 		{
-			"statistics are expected sooner than anybody pushes them", engine + `[[farm]]
+			"expect_update is too short for the push interval", engine + `[[farm]]
 name = 'a'
 expect_update = '2s'
 member = [ { name = 'x', url = 'http://x', expect_update = '3s' } ]`,
@@ -333,7 +333,7 @@ member = [ { name = 'x', url = 'http://x', expect_update = '3s' } ]`,
 				"use at least three times the push interval"},
 		},
 		{
-			"keys of a check without one", engine + `[[farm]]
+			"health check settings without a check", engine + `[[farm]]
 name = 'a'
 fall = 3
 member = [ { name = 'x', url = 'http://x' } ]`,
@@ -341,7 +341,7 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 				`remove it, or set check = "/health"`},
 		},
 		{
-			"good statuses without a check", engine + `[[farm]]
+			"check statuses without a check", engine + `[[farm]]
 name = 'a'
 check_status = [200]
 member = [ { name = 'x', url = 'http://x' } ]`,
@@ -349,7 +349,7 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 				`remove it, or set check = "/health"`},
 		},
 		{
-			"good statuses of a connection", engine + `[[farm]]
+			"check statuses with a TCP check", engine + `[[farm]]
 name = 'a'
 check = 'tcp'
 check_status = [200]
@@ -358,7 +358,7 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 				`and farm.check is "tcp": remove it, or check a path`},
 		},
 		{
-			"what concerns servers without an agent, in a farm of nodes", engine + `[[farm]]
+			"static server settings in a farm of nodes", engine + `[[farm]]
 name = 'a'
 forward_off = 'http://b/'
 expect_update = '10s'
@@ -371,7 +371,7 @@ check = 'tcp'`,
 			},
 		},
 		{
-			"a chain for those who ask, whom nobody answers", `[[farm]]
+			"a farm chain without the Athena API", `[[farm]]
 name = 'a'
 chain = ['byRandom']
 member = [ { name = 'x', url = 'http://x' } ]`,
@@ -387,7 +387,7 @@ member = [ { name = 'x', url = 'http://x' }, { name = 'y', url = 'http://y' } ]`
 				"which leaves only one candidate: move it earlier or remove it"},
 		},
 		{
-			"names that a query takes for escaped, and that of this node", engine + `[[farm]]
+			"member names that look escaped or equal the node's name", engine + `[[farm]]
 name = 'East'
 member = [ { name = 'www1', url = 'http://x' } ]`,
 			[]string{
@@ -397,11 +397,11 @@ member = [ { name = 'www1', url = 'http://x' } ]`,
 					"name apply to the member and not to the node: rename the member",
 			},
 		},
-		{"the same without an engine", `[[farm]]
+		{"the same names without the Athena API", `[[farm]]
 name = 'East'
 member = [ { name = 'www1', url = 'http://x' } ]`, nil},
 		{
-			"a rewritten route to a farm that is not there", `[[route]]
+			"a rewriting route to an unknown farm", `[[route]]
 path = '/'
 to = 'http://web/app/'`,
 			[]string{`4: route.to "web" has no [[serve]] and no [[farm]], and without gossip.send ` +

@@ -38,7 +38,7 @@ func TestForwardAuthURLNamesAFarmOrAServer(t *testing.T) {
 func TestForwardAuthWarnsAboutAFarmWithoutMembers(t *testing.T) {
 	cfg := good(t, forwardAuthFile(`{ url = "http://auht/" }`), host("10.58.4.1/24"))
 	if got := fmt.Sprint(cfg.Warnings); !strings.Contains(got, `"auht", which has no members`) {
-		t.Errorf("got the warnings %s", got)
+		t.Errorf("got warnings %s, want one about a farm without members", got)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// secret returns 32 bytes in base64 that no other number gives.
+// secret returns a base64-encoded 32-byte secret that is unique to the given number.
 func secret(n byte) string {
 	k := wire.Key{ID: 1}
 	for i := range k.Secret {
@@ -25,7 +25,7 @@ func secret(n byte) string {
 	return strings.Fields(k.Line())[1]
 }
 
-// withKeys gives a host key files.
+// withKeys adds key files to a host.
 func withKeys(e Env) Env {
 	files := map[string]string{
 		"/k/good":  "# of the cluster web\n1 " + secret(1) + "\n2 " + secret(2) + " receive-only\n",
@@ -58,19 +58,19 @@ func TestGossipKeyErrors(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"a good file, enforced by default", "keys = '/k/good'", nil},
+		{"a valid file, enforced by default", "keys = '/k/good'", nil},
 		{"every mode by its name", "keys = '/k/good'\nkey_mode = 'permissive'", nil},
-		{"a key that is only received, as long as nothing else is asked of it", "keys = '/k/early'\nkey_mode = 'receive-only'", nil},
+		{"a receive-only key in a mode that does not encrypt", "keys = '/k/early'\nkey_mode = 'receive-only'", nil},
 		{
-			"a key that is only received, where one has to seal", "keys = '/k/early'",
+			"a receive-only key in a mode that encrypts", "keys = '/k/early'",
 			[]string{"f:3: gossip.keys: keyring: all keys are receive-only, but mode enforce needs a key to send with: remove receive-only from a key that all nodes have"},
 		},
 		{
-			"a mode that there is not", "keys = '/k/good'\nkey_mode = 'enforced'",
+			"an unknown mode", "keys = '/k/good'\nkey_mode = 'enforced'",
 			[]string{`f:4: gossip.key_mode is "enforced": use "receive-only", "permissive" or "enforce"`},
 		},
 		{
-			"a mode that is no string", "keys = '/k/good'\nkey_mode = 3",
+			"a mode that is not a string", "keys = '/k/good'\nkey_mode = 3",
 			[]string{`f:4: gossip.key_mode is a number: use a string, such as "enforce"`},
 		},
 		{
@@ -79,13 +79,13 @@ func TestGossipKeyErrors(t *testing.T) {
 				`/etc/backhand/keys' and set keys = "/etc/backhand/keys", or remove key_mode`},
 		},
 		{
-			"a key where its file should be", "keys = '1 " + secret(1) + "'",
+			"a key instead of a path", "keys = '1 " + secret(1) + "'",
 			[]string{"f:3: gossip.keys is not an absolute path: use the path of the key file " +
 				"created by 'backhand keygen /etc/backhand/keys'; " +
 				"never put the key itself in the configuration file"},
 		},
 		{
-			"a list of keys where their file should be", "keys = ['1 " + secret(1) + "']",
+			"a list of keys instead of a path", "keys = ['1 " + secret(1) + "']",
 			[]string{`f:3: gossip.keys is a list: use a string, such as "/etc/backhand/keys"`},
 		},
 		{
@@ -94,15 +94,15 @@ func TestGossipKeyErrors(t *testing.T) {
 				"correct the path, or give the agent's user read access"},
 		},
 		{
-			"a file that everybody can read", "keys = '/k/open'",
+			"a world-readable file", "keys = '/k/open'",
 			[]string{"f:3: gossip.keys: /k/open has mode 0644, " + fmt.Sprintf(open, "/k/open")},
 		},
 		{
-			"a file that the group can write", "keys = '/k/group'",
+			"a group-writable file", "keys = '/k/group'",
 			[]string{"f:3: gossip.keys: /k/group has mode 0660, " + fmt.Sprintf(open, "/k/group")},
 		},
 		{
-			"all mistakes of a key file, with its own lines, and behind those of the file that names it",
+			"all key file errors, with their own line numbers, after the configuration's errors",
 			"keys = '/k/bad'\ninterval = 5",
 			[]string{
 				`f:4: gossip.interval is 5 without a unit: use "5s" for seconds`,
@@ -113,7 +113,7 @@ func TestGossipKeyErrors(t *testing.T) {
 			},
 		},
 		{
-			"a key file that is both open and wrong", "keys = '/k/both'", []string{
+			"a key file that is both world-readable and invalid", "keys = '/k/both'", []string{
 				"f:3: gossip.keys: /k/both has mode 0604, " + fmt.Sprintf(open, "/k/both"),
 				"/k/both:1: the line must start with a key number from 1 to 255",
 			},
@@ -131,7 +131,7 @@ func TestGossipKeyErrors(t *testing.T) {
 			}
 			for n := range byte(6) {
 				if err != nil && strings.Contains(err.Error(), secret(n)[:16]) {
-					t.Errorf("a secret is shown: %v", err)
+					t.Errorf("the error reveals a secret: %v", err)
 				}
 			}
 		})
@@ -147,20 +147,20 @@ func TestGossipKeySettings(t *testing.T) {
 		t.Errorf("the keyring is %v, %v; want two keys, of which 1 seals", ring, err)
 	}
 	if c.Gossip.KeyFile != "/k/good" || len(c.Gossip.Keys) != 2 || !c.Gossip.Keys[1].ReceiveOnly {
-		t.Errorf("gossip is %+v", c.Gossip)
+		t.Errorf("unexpected gossip settings: %+v", c.Gossip)
 	}
-	t.Run("printed in whatever way, the configuration shows no secret", func(t *testing.T) {
+	t.Run("no format verb prints a secret", func(t *testing.T) {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%x", "%q"} {
 			if s := fmt.Sprintf(verb, *c); strings.Contains(s, secret(1)[:8]) || strings.Contains(strings.ToLower(s), fmt.Sprintf("%x", c.Gossip.Keys[0].Secret[:4])) {
-				t.Errorf("%s shows it", verb)
+				t.Errorf("%s prints the secret", verb)
 			}
 		}
 	})
-	t.Run("the hash that nodes announce says nothing of the keys", func(t *testing.T) {
+	t.Run("the announced hash does not depend on the keys", func(t *testing.T) {
 		env.ReadSecret = func(string) ([]byte, fs.FileMode, error) { return []byte("7 " + secret(9)), 0o600, nil }
 		other := good(t, text, env)
 		if other.Gossip.Keys[0].ID != 7 || other.Hash != c.Hash {
-			t.Errorf("with other keys the hash is %x, not %x", other.Hash, c.Hash)
+			t.Errorf("with other keys the hash is %x, want %x", other.Hash, c.Hash)
 		}
 	})
 	t.Run("without a key file there is no keyring", func(t *testing.T) {
@@ -177,12 +177,12 @@ func TestExposed(t *testing.T) {
 		name, address, gossip string
 		want                  bool
 	}{
-		{"multicast from an address of the network", "10.58.4.1:80", mc, true},
+		{"multicast from a network address", "10.58.4.1:80", mc, true},
 		{"multicast on loopback, as in the demo", "127.0.0.2:80", mc, false},
-		{"loopback as address, and another one as source", "127.0.0.2:80", mc + "source = '10.58.4.1'", true},
+		{"a loopback node address with another source address", "127.0.0.2:80", mc + "source = '10.58.4.1'", true},
 		{"unicast on loopback", "127.0.0.2:80", "peers = ['127.0.0.3:4445']\naccept = ['127.0.0.0/8']", false},
 		{"unicast in the network", "10.58.4.1:80", "peers = ['10.58.4.2:4445']\naccept = ['10.58.4.0/24']", true},
-		{"nobody to send to", "10.58.4.1:80", "", false},
+		{"no destination", "10.58.4.1:80", "", false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := good(t, "cluster = 'web'\n[node]\naddress = '"+row.address+"'\n[gossip]\n"+row.gossip, host("10.58.4.1/24"))
@@ -205,13 +205,13 @@ func TestKeyFilesOnRealFileSystem(t *testing.T) {
 	line := "1 " + secret(1) + "\n"
 	for _, mode := range []fs.FileMode{0o400, 0o440, 0o600, 0o640} {
 		if keys, err := ReadKeys(write(fmt.Sprintf("good%o", mode), mode, line)); err != nil || len(keys) != 1 {
-			t.Errorf("mode %04o gives %v, %v", mode, keys, err)
+			t.Errorf("mode %04o: got %v, %v, want one key", mode, keys, err)
 		}
 	}
 	for _, mode := range []fs.FileMode{0o644, 0o660, 0o604, 0o602, 0o601, 0o620, 0o666} {
 		file := write(fmt.Sprintf("open%o", mode), mode, line)
 		if _, err := ReadKeys(file); err == nil || !strings.Contains(err.Error(), "run chmod 640 "+file) {
-			t.Errorf("mode %04o gives %v", mode, err)
+			t.Errorf("mode %04o: got %v, want advice to run chmod", mode, err)
 		}
 	}
 	pipe := filepath.Join(dir, "pipe")
@@ -227,10 +227,10 @@ func TestKeyFilesOnRealFileSystem(t *testing.T) {
 		}
 	}
 	if _, err := ReadKeys(write("empty", 0o600, "# none\n")); !errors.Is(err, wire.ErrNoKey) {
-		t.Errorf("an empty file gives %v", err)
+		t.Errorf("empty file: got %v, want wire.ErrNoKey", err)
 	}
 	_, err := ReadKeys(write("bad", 0o600, line+line))
 	if mistakes, ok := errors.AsType[*Errors](err); !ok || len(*mistakes) != 1 || (*mistakes)[0].Line != 2 {
-		t.Errorf("a bad file gives %v", err)
+		t.Errorf("invalid file: got %v, want one error on line 2", err)
 	}
 }

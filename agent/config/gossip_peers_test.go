@@ -12,7 +12,7 @@ import (
 	"backhand/gossip"
 )
 
-// dual returns a host with an interface of both families, one of IPv4 alone and one of IPv6 alone.
+// dual returns a host with a dual-stack, an IPv4-only and an IPv6-only interface.
 func dual() Env {
 	e := host("10.58.4.1/24", "10.58.5.1/24", "fd58:6::1/64")
 	both := host("fd58:4::1/64", "fe80::1/64").Interfaces[1:]
@@ -33,15 +33,15 @@ func TestPeers(t *testing.T) {
 		text, listen string
 		want         []gossip.Peer
 	}{
-		"none":                    {head, "invalid AddrPort", nil},
-		"an empty list":           {head + "peers = []\n", "invalid AddrPort", nil},
-		"by the node's address":   {head + peers, "10.58.4.1:4445", all},
-		"by another address":      {head + peers + "listen = '10.58.5.1:9'\n", "10.58.5.1:9", all},
-		"by another port":         {head + peers + "listen = ':4446'\n", "10.58.4.1:4446", all},
-		"by a template":           {head + peers + `listen = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" }}:7'`, "10.58.5.1:7", all},
-		"of IPv6":                 {head + "peers = ['[fd58:4::9]:4445']\nlisten = '[fd58:4::1]:4445'\n", "[fd58:4::1]:4445", []gossip.Peer{{Host: "fd58:4::9", Port: 4445}}},
-		"of IPv6 by node.address": {strings.Replace(head, "10.58.4.1:80", "[fd58:4::1]:80", 1) + "peers = ['[fd58:4::9]:1']", "[fd58:4::1]:4445", []gossip.Peer{{Host: "fd58:4::9", Port: 1}}},
-		"of IPv6 by a template": {
+		"none":                   {head, "invalid AddrPort", nil},
+		"an empty list":          {head + "peers = []\n", "invalid AddrPort", nil},
+		"on the node's address":  {head + peers, "10.58.4.1:4445", all},
+		"on another address":     {head + peers + "listen = '10.58.5.1:9'\n", "10.58.5.1:9", all},
+		"on another port":        {head + peers + "listen = ':4446'\n", "10.58.4.1:4446", all},
+		"from a template":        {head + peers + `listen = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" }}:7'`, "10.58.5.1:7", all},
+		"IPv6":                   {head + "peers = ['[fd58:4::9]:4445']\nlisten = '[fd58:4::1]:4445'\n", "[fd58:4::1]:4445", []gossip.Peer{{Host: "fd58:4::9", Port: 4445}}},
+		"IPv6 from node.address": {strings.Replace(head, "10.58.4.1:80", "[fd58:4::1]:80", 1) + "peers = ['[fd58:4::9]:1']", "[fd58:4::1]:4445", []gossip.Peer{{Host: "fd58:4::9", Port: 1}}},
+		"IPv6 from a template": {
 			strings.Replace(head, "'10.58.4.1:80'", `'[{{ GetAllInterfaces | include "network" "fd58:4::/64" | attr "address" }}]:80'`, 1) +
 				"peers = ['_backhand._udp.example.com']", "[fd58:4::1]:4445", all[2:],
 		},
@@ -70,7 +70,7 @@ func TestPeerErrors(t *testing.T) {
 		want       []string
 	}{
 		{
-			"peers of which most are wrong", head + `peers = [
+			"mostly invalid peers", head + `peers = [
   '10.58.4.9',
   '10.58.4.9:0', '10.58.4.8:4445', # one is good
   'web.example.com',
@@ -93,29 +93,29 @@ listen = '10.9.9.9:4445'`,
 			},
 		},
 		{
-			"a peer of IPv6 where all else is IPv4", head + "peers = ['10.58.4.9:4445',\n'[fd58:4::9]:4445']",
+			"an IPv6 peer in an IPv4 configuration", head + "peers = ['10.58.4.9:4445',\n'[fd58:4::9]:4445']",
 			[]string{"6: gossip.peers has [fd58:4::9]:4445, which is IPv6, but beats to peers are " +
 				"sent from 10.58.4.1:4445: use an IPv4 address, " +
 				"or set gossip.listen to one of eth2 fd58:6::1, eth0 fd58:4::1, eth0 fe80::1"},
 		},
 		{
-			"a peer of IPv4 where all else is IPv6", head + "listen = '[fd58:4::1]:4445'\npeers = ['10.58.4.9:4445']",
+			"an IPv4 peer in an IPv6 configuration", head + "listen = '[fd58:4::1]:4445'\npeers = ['10.58.4.9:4445']",
 			[]string{"6: gossip.peers has 10.58.4.9:4445, which is IPv4, but beats to peers are " +
 				"sent from [fd58:4::1]:4445: use an IPv6 address, " +
 				"or set gossip.listen to one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 		},
 		{
-			"listening at all addresses", head + "peers = ['10.58.4.9:4445']\nlisten = '0.0.0.0:4445'",
+			"listening on all addresses", head + "peers = ['10.58.4.9:4445']\nlisten = '0.0.0.0:4445'",
 			[]string{`6: gossip.listen "0.0.0.0:4445" has no specific host: ` +
 				"use the address that peers use for this host, one of " + allOfDual},
 		},
 		{
-			"listening at a link-local address", head + "peers = ['_a._udp.x']\nlisten = '[fe80::1]:4445'",
+			"listening on a link-local address", head + "peers = ['_a._udp.x']\nlisten = '[fe80::1]:4445'",
 			[]string{"6: gossip.listen fe80::1 is link-local, so peers cannot use it: " +
 				"use one of " + allOfDual},
 		},
 		{
-			"listening at something else", head + "peers = ['10.58.4.9:4445']\nlisten = 4445",
+			"an invalid listen address", head + "peers = ['10.58.4.9:4445']\nlisten = 4445",
 			[]string{`6: gossip.listen is a number: use a string, such as "10.58.4.1:4445"`},
 		},
 		{
@@ -144,7 +144,7 @@ listen = '10.9.9.9:4445'`,
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if d := cmp.Diff(row.want, found(t, row.text, dual())); d != "" {
-				t.Errorf("mistakes (-want +got):\n%s", d)
+				t.Errorf("errors (-want +got):\n%s", d)
 			}
 		})
 	}
@@ -159,13 +159,14 @@ func TestTooManyPeers(t *testing.T) {
 		"the maximum is 1024; use DNS names with several addresses",
 		5+gossip.MaxPeers)}
 	got := found(t, text+"]", dual())
-	// The library does not tell the lines of lists this long.
+	// The TOML library does not report line numbers in lists this long.
 	if len(got) != 1 || got[0][strings.Index(got[0], ":"):] != want[0][strings.Index(want[0], ":"):] {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// Where beats leave from, if the destination is of another family than node.address.
+// The test checks the source address of beats whose destination is in another address family than
+// node.address.
 func TestSourceAddressFamilies(t *testing.T) {
 	const text = "cluster = 'web'\nnode.address = '%s'\ngossip.accept = ['10.0.0.0/8', 'fd00::/8']\ngossip.send = ['%s']\n%s"
 	const to4, to6 = "239.255.221.20:4445", "[ff05::db8:4445]:4445"
@@ -173,25 +174,25 @@ func TestSourceAddressFamilies(t *testing.T) {
 	const have6 = "eth2 fd58:6::1, eth0 fd58:4::1, eth0 fe80::1"
 	for _, row := range []struct {
 		name, addr, to, more string
-		want                 string // of the mistake; "": none
+		want                 string // the error, or "" for none
 	}{
 		{"IPv4 to IPv4", "10.58.4.1:80", to4, "", ""},
 		{"IPv6 to IPv6", "[fd58:4::1]:80", to6, "", ""},
-		{"IPv6 to IPv6, an interface of IPv6 alone", "[fd58:6::1]:80", to6, "", ""},
-		{"IPv4 to IPv6 by an interface of both", "10.58.4.1:80", to6, "", ""},
-		{"IPv6 to IPv4 by an interface of both", "[fd58:4::1]:80", to4, "", ""},
-		{"IPv6 to IPv4 by its source", "[fd58:6::1]:80", to4, "gossip.source = '10.58.4.1'", ""},
-		{"IPv4 to IPv6 by its source", "10.58.5.1:80", to6, "gossip.source = 'fd58:4::1'", ""},
-		{"IPv4 to IPv6 by the named interface", "10.58.5.1:80", to6, "gossip.interface = 'eth0'", ""},
+		{"IPv6 to IPv6 on an IPv6-only interface", "[fd58:6::1]:80", to6, "", ""},
+		{"IPv4 to IPv6 on a dual-stack interface", "10.58.4.1:80", to6, "", ""},
+		{"IPv6 to IPv4 on a dual-stack interface", "[fd58:4::1]:80", to4, "", ""},
+		{"IPv6 to IPv4 with a source address", "[fd58:6::1]:80", to4, "gossip.source = '10.58.4.1'", ""},
+		{"IPv4 to IPv6 with a source address", "10.58.5.1:80", to6, "gossip.source = 'fd58:4::1'", ""},
+		{"IPv4 to IPv6 with a named interface", "10.58.5.1:80", to6, "gossip.interface = 'eth0'", ""},
 		{"loopback", "127.0.0.1:80", to4, "", ""},
 		{
-			"IPv4 to IPv6 by an interface of IPv4 alone", "10.58.5.1:80", to6, "",
+			"IPv4 to IPv6 on an IPv4-only interface", "10.58.5.1:80", to6, "",
 			"4: gossip.send [ff05::db8:4445]:4445 is IPv6, but node.address 10.58.5.1 is not, and " +
 				"its interface has no such address: " +
 				"set source to an IPv6 address of this host, one of " + have6,
 		},
 		{
-			"IPv6 to IPv4 by an interface of IPv6 alone", "[fd58:6::1]:80", to4, "",
+			"IPv6 to IPv4 on an IPv6-only interface", "[fd58:6::1]:80", to4, "",
 			"4: gossip.send 239.255.221.20:4445 is IPv4, but node.address fd58:6::1 is not, and " +
 				"its interface has no such address: " +
 				"set source to an IPv4 address of this host, one of " + have4,
@@ -206,7 +207,7 @@ func TestSourceAddressFamilies(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			got := found(t, fmt.Sprintf(text, row.addr, row.to, row.more), dual())
 			if row.want == "" && got != nil || row.want != "" && !slices.Equal(got, []string{row.want}) {
-				t.Errorf("mistakes are %q, want %q", got, row.want)
+				t.Errorf("got errors %q, want %q", got, row.want)
 			}
 		})
 	}
@@ -235,8 +236,8 @@ func TestAcceptWarnings(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"all is right", "accept = ['10.58.4.0/24']\npeers = ['10.58.4.9:4445', 'web.example.com:4445']", nil},
-		{"ourselves among the peers", "accept = ['10.58.5.0/24']\npeers = ['10.58.4.1:4445', '10.58.5.9:1']", nil},
+		{"no warning", "accept = ['10.58.4.0/24']\npeers = ['10.58.4.9:4445', 'web.example.com:4445']", nil},
+		{"this node among the peers", "accept = ['10.58.5.0/24']\npeers = ['10.58.4.1:4445', '10.58.5.9:1']", nil},
 		{
 			"peers that are not accepted", "accept = ['10.58.4.0/24']\npeers = ['10.58.4.9:4445',\n'10.58.5.9:4445', '10.58.5.8:4445', '10.58.6.8:1']",
 			[]string{"6: gossip.peers has 10.58.5.9:4445 and 2 more outside gossip.accept, " +
@@ -248,19 +249,19 @@ func TestAcceptWarnings(t *testing.T) {
 				"so beats from there would be dropped: add that network to gossip.accept"},
 		},
 		{
-			"a group of IPv6 and no such network", "accept = ['10.58.4.0/24']\nsend = ['239.255.221.20:4445',\n'[ff05::db8:4445]:4445']",
+			"an IPv6 group without an accepted IPv6 network", "accept = ['10.58.4.0/24']\nsend = ['239.255.221.20:4445',\n'[ff05::db8:4445]:4445']",
 			[]string{"6: gossip.send [ff05::db8:4445]:4445 is IPv6, but gossip.accept has no " +
 				"network of that family, so these beats would be dropped: " +
 				"add the network of the other hosts"},
 		},
 		{
-			"a group of IPv4 and no such network", "accept = ['fd58:4::/64']\nsend = ['239.255.221.20:4445']",
+			"an IPv4 group without an accepted IPv4 network", "accept = ['fd58:4::/64']\nsend = ['239.255.221.20:4445']",
 			[]string{"5: gossip.send 239.255.221.20:4445 is IPv4, but gossip.accept has no " +
 				"network of that family, so these beats would be dropped: " +
 				"add the network of the other hosts"},
 		},
 		{
-			"peers of IPv6 and no such network", "accept = ['10.58.4.0/24']\nlisten = '[fd58:4::1]:4445'\npeers = ['_backhand._udp.example.com']",
+			"IPv6 peers without an accepted IPv6 network", "accept = ['10.58.4.0/24']\nlisten = '[fd58:4::1]:4445'\npeers = ['_backhand._udp.example.com']",
 			[]string{"6: gossip.peers are contacted over IPv6 from [fd58:4::1]:4445, but " +
 				"gossip.accept has no network of that family, so their beats would be dropped: " +
 				"add the network of the other hosts"},

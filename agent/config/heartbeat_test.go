@@ -7,7 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// neighbourHead is what a host needs that serves farm web and hears others; [heartbeat] or [agent_check] begins on line 9.
+// neighbourHead configures a host that serves farm web and receives beats. The [heartbeat] or
+// [agent_check] table that follows begins on line 9.
 const neighbourHead = `node.address = "10.58.4.1:80"
 [gossip]
 accept = ["10.58.4.0/24"]
@@ -34,10 +35,10 @@ gossip = { accept = ["10.58.4.0/24"], interface = "eth0" }
 heartbeat = { listen = "239.0.1.1:27999", farm = "other" }
 `, host("10.58.4.1/24"))
 	if h := c.Heartbeat; h.Farm != "other" || h.Port != 80 || h.Capacity != 0 || h.Sends() {
-		t.Errorf("the defaults are %+v", h)
+		t.Errorf("unexpected defaults: %+v", h)
 	}
 	if h := good(t, "cluster = 'web'", host()).Heartbeat; h.Listens() || h.Sends() {
-		t.Errorf("without [heartbeat]: %+v", h)
+		t.Errorf("without [heartbeat]: got %+v, want it off", h)
 	}
 }
 
@@ -54,14 +55,14 @@ func TestAgentCheck(t *testing.T) {
 	}
 }
 
-// An agent that only announces may do it to Apache or HAProxy alone.
+// An announce-only agent may announce to Apache or HAProxy alone.
 func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 	const sends = "there is no gossip.send and no gossip.peers, so beats have no destination: " +
 		`set [gossip] send = ["239.255.221.20:4445,1"]`
 	for text, want := range map[string][]string{
 		"":                                      {"3: " + sends},
 		"[heartbeat]\nsend = '239.0.1.1:27999'": nil,
-		"[agent_check]\nlisten = ':80'":         nil, // the port of a [[listen]] that does not count
+		"[agent_check]\nlisten = ':80'":         nil, // the port of an ignored [[listen]]
 		"[heartbeat]\nlisten = '239.0.1.1:27999'": {"3: " + sends},
 	} {
 		got := found(t, "cluster = 'web'\n"+neighbourHead+text+"\n[[listen]]\naddress = ':80'\n", host("10.58.4.1/24"), ForAnnounce())
@@ -78,7 +79,7 @@ func TestHeartbeatErrors(t *testing.T) {
 				"Apache's mod_heartbeat, " +
 				`send = "239.0.1.1:27999" to report to mod_heartmonitor, or both`,
 		}},
-		{"what is not known", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
+		{"unknown settings", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
 			"11: unknown setting heartbeat.interval: remove it; heartbeat accepts capacity, farm, " +
 				"listen, port, send; interval belongs under gossip",
 		}},
@@ -86,7 +87,7 @@ func TestHeartbeatErrors(t *testing.T) {
 			`10: heartbeat.listen is "10.58.4.1:27999": use an IPv4 multicast group (224.0.0.0 to ` +
 				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
-		{"a group of IPv6", neighbourHead + "[heartbeat]\nsend = '[ff05::1]:27999'", []string{
+		{"an IPv6 group", neighbourHead + "[heartbeat]\nsend = '[ff05::1]:27999'", []string{
 			`10: heartbeat.send is "[ff05::1]:27999": use an IPv4 multicast group (224.0.0.0 to ` +
 				`239.255.255.255) as in Apache's HeartbeatListen, such as "239.0.1.1:27999"`,
 		}},
@@ -100,31 +101,31 @@ func TestHeartbeatErrors(t *testing.T) {
 			"11: heartbeat.port is 0: use a number from 1 to 65535",
 			"12: heartbeat.capacity is -1: use a number above 0 and up to 1e+06",
 		}},
-		{"a farm that nobody knows which it is", `node.address = "10.58.4.1:80"
+		{"an ambiguous farm", `node.address = "10.58.4.1:80"
 gossip.accept = ["10.58.4.0/24"]
 heartbeat.listen = "239.0.1.1:27999"`, []string{`4: heartbeat.farm is missing: add farm = "web"`}},
-		{"announcing what is not served", neighbourHead + "[heartbeat]\nsend = '239.0.1.1:27999'\nfarm = 'shop'", []string{
+		{"announcing a farm that is not served", neighbourHead + "[heartbeat]\nsend = '239.0.1.1:27999'\nfarm = 'shop'", []string{
 			`10: heartbeat.send reports this host's load for farm "shop", ` +
 				"which it does not serve: add a [[serve]], or remove send",
 		}},
-		{"nobody is believed", `node.address = "10.58.4.1:80"
+		{"no accepted network", `node.address = "10.58.4.1:80"
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 			"3: heartbeat.listen requires gossip.accept, or all heartbeats are dropped: " +
 				`set [gossip] accept = ["10.58.4.0/24"], the network of the other hosts`,
 		}},
-		{"the group of the beats", `node.address = "10.58.4.1:80"
+		{"the same group as the beats", `node.address = "10.58.4.1:80"
 gossip = { accept = ["10.58.4.0/24"], send = ["239.0.1.1:27999,2"] }
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 			"4: heartbeat.listen 239.0.1.1:27999 is also in gossip.send, " +
 				"and the two protocols are incompatible: give each its own group or port",
 		}},
-		{"no way out", `gossip.accept = ["10.58.4.0/24"]
+		{"no outgoing interface", `gossip.accept = ["10.58.4.0/24"]
 heartbeat = { listen = "239.0.1.1:27999", farm = "web" }`, []string{
 			"3: [heartbeat] requires node.address or gossip.interface: set [node] address = " +
 				`"10.58.4.1:80", where peers reach this host, or [gossip] interface = "eth0", ` +
 				"the interface for heartbeats",
 		}},
-		{"a heartbeat twice", neighbourHead + "[[heartbeat]]\nlisten = '239.0.1.1:27999'", []string{
+		{"two heartbeat tables", neighbourHead + "[[heartbeat]]\nlisten = '239.0.1.1:27999'", []string{
 			"9: heartbeat must be a single table: use [heartbeat]",
 		}},
 	})
@@ -142,7 +143,7 @@ func TestAgentCheckErrors(t *testing.T) {
 			`10: agent_check.listen "10.9.9.9:4447" is not an address of this host: use ":4447" ` +
 				"for all addresses, or one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1",
 		}},
-		{"a port that a listener has", neighbourHead + "[agent_check]\nlisten = '10.58.4.1:80'\n[[listen]]\naddress = ':80'", []string{
+		{"a listener's port", neighbourHead + "[agent_check]\nlisten = '10.58.4.1:80'\n[[listen]]\naddress = ':80'", []string{
 			`10: agent_check.listen "10.58.4.1:80" conflicts with [[listen]] ":80": ` +
 				"give each its own port",
 		}},
@@ -150,11 +151,11 @@ func TestAgentCheckErrors(t *testing.T) {
 			`11: agent_check.farm "shop" is not served by this host, ` +
 				"so there is no load to report: add a [[serve]], or remove [agent_check]",
 		}},
-		{"nobody may ask", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = []", []string{
+		{"an empty allow list", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = []", []string{
 			"11: agent_check.allow is empty, so no client is allowed: " +
 				`set it to HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
-		{"nobody is said who may ask", `node.address = "10.58.4.1:80"
+		{"no allow list", `node.address = "10.58.4.1:80"
 [[serve]]
 farm = "web"
 origin = "http://127.0.0.1:8080"
@@ -163,7 +164,7 @@ listen = ":4447"`, []string{
 			"6: agent_check has no allow and there is no gossip.accept, so no client is allowed: " +
 				`add HAProxy's address, as in allow = ["10.58.4.9"]`,
 		}},
-		{"a name for a network", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = ['haproxy']", []string{
+		{"a name instead of a network", neighbourHead + "[agent_check]\nlisten = ':4447'\nallow = ['haproxy']", []string{
 			`11: agent_check.allow: "haproxy" is not a CIDR network or an IP address: ` +
 				`use a value such as "10.58.4.0/24"`,
 		}},
@@ -178,8 +179,8 @@ func TestHeartbeatAndAgentCheckWarnings(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"who is heard", "[heartbeat]\nlisten = '239.0.1.1:27999'\n", []string{proof}},
-		{"nobody is heard", "[heartbeat]\nsend = '239.0.1.1:27999'\nport = 81\ncapacity = 2", []string{
+		{"listening for heartbeats", "[heartbeat]\nlisten = '239.0.1.1:27999'\n", []string{proof}},
+		{"listener settings without listen", "[heartbeat]\nsend = '239.0.1.1:27999'\nport = 81\ncapacity = 2", []string{
 			"11: heartbeat.port has no effect without heartbeat.listen: " +
 				`remove it, or set listen = "239.0.1.1:27999"`,
 			"12: heartbeat.capacity has no effect without heartbeat.listen: " +

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// proper is a file without a warning, as the manual would write it.
+// proper is a configuration without warnings, in the manual's style.
 const proper = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
@@ -59,7 +59,7 @@ tunnel_idle = "24h"
 via = true
 `
 
-// parseTyped reads proper and the files that it names, each as somebody has changed it.
+// parseTyped parses proper and the files that it names, after applying a user's edits to them.
 func parseTyped(change func(string) string) (*Config, error) {
 	env := host("10.58.4.1/24")
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
@@ -83,7 +83,7 @@ func replacing(t *testing.T, old, typed string) func(string) string {
 	found := false
 	t.Cleanup(func() {
 		if !found {
-			t.Errorf("no file has %s", old)
+			t.Errorf("no file contains %s", old)
 		}
 	})
 	return func(text string) string {
@@ -110,12 +110,12 @@ func TestAlternativeSpellingsAreEquivalent(t *testing.T) {
 		t.Fatal(want)
 	}
 	changes := map[string]func(string) string{
-		"a mark":               func(s string) string { return "\ufeff" + s },
+		"a byte order mark":    func(s string) string { return "\ufeff" + s },
 		"CRLF":                 strings.NewReplacer("\n", " \r\n").Replace,
 		"CR":                   strings.NewReplacer("\n", "\r").Replace,
 		"UTF-16":               func(s string) string { return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00" },
 		"a comment in Latin-1": func(s string) string { return "# gr\xfcn\n" + s },
-		"hard blanks":          strings.NewReplacer(" = ", "\u00a0=\u00a0").Replace,
+		"no-break spaces":      strings.NewReplacer(" = ", "\u00a0=\u00a0").Replace,
 	}
 	for old, all := range map[string][]string{
 		`"10.58.4.1:80"`:                         {`" 10.58.4.1:80 "`, `"HTTP://10.58.4.1:80/"`},
@@ -267,7 +267,7 @@ func TestForeignSettingHintsNameRealSettings(t *testing.T) {
 	for _, f := range foreignSettings {
 		for _, m := range regexp.MustCompile(`[a-z]+_[a-z_]+|[a-z]+ =`).FindAllString(f.instead, -1) {
 			if !ours[strings.TrimSuffix(m, " =")] {
-				t.Errorf("%s is no key: %s", m, f.instead)
+				t.Errorf("%s is not a setting: %s", m, f.instead)
 			}
 		}
 	}

@@ -22,7 +22,7 @@ labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 			},
 		},
 		{
-			"labels in a table of their own, that are too long", "[node.labels]\nok = ''\n" + strings.Repeat("k", 33) + " = 'x'\nrack = '" +
+			"overlong labels in a separate table", "[node.labels]\nok = ''\n" + strings.Repeat("k", 33) + " = 'x'\nrack = '" +
 				strings.Repeat("v", 33) + "'",
 			[]string{"4: node.labels has a label name of 33 bytes: " +
 				"use 1 to 32 bytes", "5: node.labels.rack has 33 bytes: the maximum is 32"},
@@ -32,18 +32,18 @@ labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 		{"labels that are a string", "[node]\nlabels = 'gpu'", []string{"3: node.labels is a " +
 			"string: use a table, [node.labels]"}},
 		{
-			"more labels than a node has", "[node]\nname = 'a'\n[node.labels]\n" + labelLines(17, 1),
+			"too many labels", "[node]\nname = 'a'\n[node.labels]\n" + labelLines(17, 1),
 			[]string{"4: node.labels has 17 labels: the maximum is 16"},
 		},
-		{"as many labels, and as long, as fit", "[node.labels]\n" + labelLines(16, 28), nil},
+		{"the largest labels that fit", "[node.labels]\n" + labelLines(16, 28), nil},
 		{
-			"labels that fit into no beat", "[node.labels]\n" + labelLines(16, 29),
+			"labels that do not fit in a beat", "[node.labels]\n" + labelLines(16, 29),
 			[]string{"2: node.labels has 496 bytes of names and values: at most 480 fit in a beat"},
 		},
 	})
 }
 
-// labelLines returns n labels, with keys of two bytes and values of so many.
+// labelLines returns n labels with two-byte keys and values of the given size.
 func labelLines(n, value int) string {
 	var b strings.Builder
 	for i := range n {

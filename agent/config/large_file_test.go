@@ -46,7 +46,7 @@ func TestLoadingAllocatesLinearly(t *testing.T) {
 			})
 		}
 		if small, large := count(25), count(200); large > 10*small {
-			t.Errorf("%s: %v allocations for 25 and %v for 200", name, small, large)
+			t.Errorf("%s: %v allocations for 25 elements and %v for 200, want linear growth", name, small, large)
 		}
 	}
 }

@@ -49,7 +49,7 @@ mode = '0600'
 	}
 }
 
-func TestListenersWithOneKeyCanShareASocket(t *testing.T) {
+func TestListenersWithEqualKeysCanShareASocket(t *testing.T) {
 	for _, row := range []struct {
 		a, b string
 		same bool
@@ -98,7 +98,7 @@ address = 'unix:/` + strings.Repeat("a", 107) + `'`,
 			},
 		},
 		{
-			"values of listen", `[[listen]]
+			"invalid listen values", `[[listen]]
 address = ':80'
 peers = 'no'
 proxy_protocol = ['all']
@@ -143,7 +143,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 			},
 		},
 		{
-			"an unknown key of listen", "[[listen]]\naddress = ':80'\nbacklog = 5",
+			"an unknown listen setting", "[[listen]]\naddress = ':80'\nbacklog = 5",
 			[]string{"4: unknown setting listen.backlog: remove it; listen accepts address, " +
 				"behind_tls, certificates, client_ca, clients, connections, " +
 				"connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, " +
@@ -169,33 +169,33 @@ func TestListenerWarnings(t *testing.T) {
 	}{
 		{"https and certificates go together", node("https://10.58.4.1:443", pair), nil},
 		{
-			"a node whose hops would be refused", node("10.58.4.1:443", "peers = false"),
+			"a node whose hops would be rejected", node("10.58.4.1:443", "peers = false"),
 			[]string{`f:3: node.address 10.58.4.1:443 is [[listen]] ":443", which has peers = ` +
 				"false and rejects hops from other nodes: " +
 				"remove peers, or point node.address to another listener"},
 		},
 		{
-			"a node of which https is not said", node("10.58.4.1:443", pair),
+			"a TLS node whose address lacks https", node("10.58.4.1:443", pair),
 			[]string{`f:3: node.address 10.58.4.1:443 is [[listen]] ":443", which uses TLS: ` +
 				"add https:// before the address"},
 		},
 		{
-			"a node that cannot speak https", node("https://10.58.4.1:443", ""),
+			"an https node without certificates", node("https://10.58.4.1:443", ""),
 			[]string{"f:3: node.address is https://10.58.4.1:443, " +
 				`but [[listen]] ":443" has no certificates: add them, or remove https://`},
 		},
 		{
-			"more connections than files", "cluster = 'web'\n[[listen]]\naddress = ':80'\nconnections = 1001",
+			"more connections than file descriptors", "cluster = 'web'\n[[listen]]\naddress = ':80'\nconnections = 1001",
 			[]string{"f:4: listen.connections is 1001, but this process is limited to 1000 file " +
 				"descriptors: raise the limit (ulimit -n, LimitNOFILE), or use less than 1000"},
 		},
 		{
-			"addresses are counted where there are none", "cluster = 'web'\n[[listen]]\naddress = 'unix:/a'\nconnections_per_address = 5",
+			"a per-address limit without client addresses", "cluster = 'web'\n[[listen]]\naddress = 'unix:/a'\nconnections_per_address = 5",
 			[]string{"f:4: listen.connections_per_address has no effect on a Unix socket, whose " +
 				"clients have no address: remove it, or set proxy_protocol to receive their addresses"},
 		},
 		{
-			"addresses are counted that a PROXY header names",
+			"a per-address limit with the PROXY protocol",
 			"cluster = 'web'\n[[listen]]\naddress = 'unix:/a'\nconnections_per_address = 5\nproxy_protocol = ['0.0.0.0']", nil,
 		},
 	} {
@@ -233,7 +233,7 @@ upgrade = ['WebSocket', 'mqtt/5']
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if c := good(t, "cluster = 'web'\nproxy.upgrade = []", host()); c.Proxy.Upgrade == nil || len(c.Proxy.Upgrade) != 0 {
-		t.Errorf("an empty list of protocols is %#v", c.Proxy.Upgrade)
+		t.Errorf("an empty list of protocols gives %#v, want an empty, non-nil list", c.Proxy.Upgrade)
 	}
 	if c := good(t, "cluster = 'web'\nproxy.max_head = '4KiB'", host()); c.Proxy.MaxLine != 4<<10 {
 		t.Errorf("max_line is %d, want no more than max_head", c.Proxy.MaxLine)
@@ -266,7 +266,7 @@ farm = 'x'
 retry_on = [503, 500]
 `, env)
 	if n := c.Node.Identity; n.ServerName != "agents.internal" || n.CA != "/c/bundle.pem" || n.Roots == nil {
-		t.Errorf("the agents' identity is %+v", n)
+		t.Errorf("unexpected TLS identity for the agents: %+v", n)
 	}
 	s := c.Serve[0]
 	want := Reach{Identity: Identity{ServerName: "10.58.4.1"}, SendProxy: 2, Connections: 7, Queue: 2 * time.Second, Idle: time.Minute}
@@ -276,7 +276,7 @@ retry_on = [503, 500]
 	f := c.Farm[0]
 	if f.Reach.SendProxy != 1 || f.Reach.Identity.Roots == nil || f.Reach.Connections != 0 || f.Reach.Queue != time.Second ||
 		f.Reach.Idle != 4*time.Second {
-		t.Errorf("the farm is reached by %+v", f.Reach)
+		t.Errorf("unexpected connection settings for the farm: %+v", f.Reach)
 	}
 	if a, b := f.Member[0].URL.String(), f.Member[1].URL.String(); a != "h2c://10.58.4.9:80" || b != "https://10.58.4.9:443" {
 		t.Errorf("members are %s and %s", a, b)

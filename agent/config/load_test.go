@@ -18,28 +18,28 @@ func TestMultiLineListElements(t *testing.T) {
 	b.WriteString("]\n")
 	got := found(t, b.String(), host())
 	if len(got) != 300-256 || !strings.HasPrefix(got[0], `259: gossip.accept: "10.0.256.0/24" is`) {
-		t.Errorf("%d mistakes, the first is %q", len(got), got[0])
+		t.Errorf("got %d errors, want 44 from line 259 on; the first is %q", len(got), got[0])
 	}
 }
 
-// Each of these takes very long if the whole text is looked at again for each line.
+// Each of these is very slow if the parser rescans the whole text for each line.
 func TestLargeFilesParseInBoundedTime(t *testing.T) {
 	var keys strings.Builder
 	for i := range 6000 {
 		fmt.Fprintf(&keys, "x%d=1\n", i)
 	}
 	for name, text := range map[string]string{
-		"many headers":                 strings.Repeat("[a]\n", 15000),
-		"a list of lists":              "x=[\n" + strings.Repeat("[1],\n", 12000) + "]",
-		"a list that is not closed":    "x=[\n" + strings.Repeat("[1],\n", 12000),
-		"many headers that are broken": strings.Repeat("[a]\n[b]\n[\n", 5000),
-		"many routes":                  strings.Repeat("[[route]]\npath='/'\nfarm='a'\n", 2500),
-		"many unknown keys":            keys.String(),
-		"a long list of mistakes":      "gossip.accept=[\n" + strings.Repeat("'x',\n", 10000) + "]",
-		"deep lists":                   "x=" + strings.Repeat("[", 25000) + strings.Repeat("]", 25000),
+		"many headers":                    strings.Repeat("[a]\n", 15000),
+		"a list of lists":                 "x=[\n" + strings.Repeat("[1],\n", 12000) + "]",
+		"a list that is not closed":       "x=[\n" + strings.Repeat("[1],\n", 12000),
+		"many broken headers":             strings.Repeat("[a]\n[b]\n[\n", 5000),
+		"many routes":                     strings.Repeat("[[route]]\npath='/'\nfarm='a'\n", 2500),
+		"many unknown settings":           keys.String(),
+		"a long list of invalid elements": "gossip.accept=[\n" + strings.Repeat("'x',\n", 10000) + "]",
+		"deep lists":                      "x=" + strings.Repeat("[", 25000) + strings.Repeat("]", 25000),
 	} {
 		if got := found(t, text, host()); len(got) == 0 || len(got) > document.MaxErrors {
-			t.Errorf("%s: %d mistakes, want some and at most %d", name, len(got), document.MaxErrors)
+			t.Errorf("%s: got %d errors, want 1 to %d", name, len(got), document.MaxErrors)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func FuzzParse(f *testing.F) {
 		lines := strings.Count(text, "\n") + 1
 		c, err := Parse("f", []byte(text), env, reg, ForRun(), ForAnnounce())
 		if (c == nil) == (err == nil) {
-			t.Fatalf("Parse returns %v and %v", c, err)
+			t.Fatalf("Parse = %v, %v, want either a configuration or an error", c, err)
 		}
 		if err == nil {
 			return
@@ -68,7 +68,7 @@ func FuzzParse(f *testing.F) {
 		last := 0
 		for _, m := range *err.(*Errors) {
 			if m.Line < 1 || m.Line > lines || m.Line < last || m.Message == "" || strings.ContainsAny(m.Message, "\r\n") {
-				t.Errorf("the mistake %q is on line %d of %d, after one on line %d", m.Message, m.Line, lines, last)
+				t.Errorf("malformed or misplaced error %q on line %d of %d, after one on line %d", m.Message, m.Line, lines, last)
 			}
 			last = m.Line
 		}

@@ -12,10 +12,10 @@ func TestLog(t *testing.T) {
 		text string
 		want Log
 	}{
-		"none":                    {"", Log{Format: LogCombined}},
-		"a file":                  {"[log]\naccess = '/var/log/a.log'", Log{Access: "/var/log/a.log", Format: LogCombined}},
-		"combined, and said so":   {"[log]\naccess = '-'\nformat = 'combined'", Log{Access: "-", Format: LogCombined}},
-		"xml for whoever reads -": {"[log]\nformat = 'json'\naccess = '-'", Log{Access: "-", Format: LogJSON}},
+		"none":                     {"", Log{Format: LogCombined}},
+		"a file":                   {"[log]\naccess = '/var/log/a.log'", Log{Access: "/var/log/a.log", Format: LogCombined}},
+		"explicit combined format": {"[log]\naccess = '-'\nformat = 'combined'", Log{Access: "-", Format: LogCombined}},
+		"xml on standard output":   {"[log]\nformat = 'json'\naccess = '-'", Log{Access: "-", Format: LogJSON}},
 		"a filter": {
 			"[log]\naccess = '-'\nmin_status = 500\nmin_duration = '2s'",
 			Log{Access: "-", Format: LogCombined, MinStatus: 500, MinDuration: 2 * time.Second},
@@ -39,11 +39,11 @@ func TestLog(t *testing.T) {
 
 func TestLogErrors(t *testing.T) {
 	for name, row := range map[string]struct{ text, want string }{
-		"a format that there is not": {
+		"an unknown format": {
 			"access = '-'\nformat = 'xml'",
 			`4: log.format is "xml": use "combined" or "json"`,
 		},
-		"a format that is no string": {
+		"a format that is not a string": {
 			"access = '-'\nformat = ['json']", `4: log.format is a list: use a string, such as "json"`,
 		},
 		"a directory": {
@@ -54,7 +54,7 @@ func TestLogErrors(t *testing.T) {
 			"request_headers = ['X-*']",
 			`3: log.request_headers has "X-*": use the name of one header, such as "Content-Type", without a colon or wildcard`,
 		},
-		"a header of the agents": {
+		"an internal header": {
 			"response_headers = ['Backhand-Proof']",
 			`3: log.response_headers has "Backhand-Proof", which is internal to the agents: remove it`,
 		},
@@ -62,12 +62,12 @@ func TestLogErrors(t *testing.T) {
 			"request_headers = 'a b c d e f g h i j k l m n o p q r s t u v w x y z 0 1 2 3 4 5 6'",
 			"3: log.request_headers has more than 32 headers: remove some",
 		},
-		"a misspelt key": {"fromat = 'json'", "3: unknown setting log.fromat: did you mean format?"},
+		"a misspelled setting": {"fromat = 'json'", "3: unknown setting log.fromat: did you mean format?"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := found(t, "cluster = 'web'\n[log]\n"+row.text, host())
 			if d := cmp.Diff([]string{row.want}, got); d != "" {
-				t.Errorf("mistakes (-want +got):\n%s", d)
+				t.Errorf("errors (-want +got):\n%s", d)
 			}
 		})
 	}

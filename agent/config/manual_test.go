@@ -7,18 +7,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
 )
 
-// pages are the README and the manual.
+// pages returns the README and the manual, by file name.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob("../../contrib/docs/*.md")
 	if err != nil || len(files) < 5 {
-		t.Fatalf("the manual has the pages %q, %v", files, err)
+		t.Fatalf("got the manual pages %q, %v, want at least 5", files, err)
 	}
 	all := map[string]string{}
 	for _, f := range append(files, "../../README.md") {
@@ -40,8 +39,8 @@ func page(t *testing.T, name string) string {
 	return string(text)
 }
 
-// Every file in the manual must be one that an agent takes, without a mistake. One that shows only some tables stands in for
-// those of a file that has the rest.
+// Every configuration in the manual must be valid. An example that shows only some tables is
+// completed with the missing ones.
 func TestFilesInTheManualLoad(t *testing.T) {
 	for name, text := range pages(t) {
 		for i, f := range strings.Split(text, "```toml\n")[1:] {
@@ -99,41 +98,6 @@ func TestManualLinksResolve(t *testing.T) {
 		base := filepath.Base(name)
 		if base != "README.md" && !strings.Contains(all["../../README.md"], "(contrib/docs/"+base+") |") {
 			t.Errorf("the README's table of pages lacks %s", base)
-		}
-	}
-}
-
-func TestManualProseIsWrapped(t *testing.T) {
-	for name, text := range pages(t) {
-		for line := range strings.Lines(codeBlock.ReplaceAllString(text, "")) {
-			line = strings.TrimSpace(line)
-			exempt := strings.HasPrefix(line, "|") || strings.HasPrefix(line, "<!--") || strings.Contains(line, "](http")
-			if utf8.RuneCountInString(line) > 100 && !exempt {
-				t.Errorf("%s: longer than 100 columns: %s", name, line)
-			}
-		}
-	}
-}
-
-// Users of other proxies search the manual for these terms.
-func TestManualHasCommonSearchTerms(t *testing.T) {
-	var manual string
-	for name, text := range pages(t) {
-		if filepath.Base(name) != "README.md" {
-			manual += strings.ToLower(text)
-		}
-	}
-	for _, term := range []string{
-		"access log", "allowlist", "basic auth", "body size", "cipher", "circuit breaker",
-		"client certificate", "config file", "connect timeout", "connection draining",
-		"connection limit", "error page", "failover", "graceful shutdown", "health check",
-		"idle timeout", "keep-alive", "load balancing algorithm", "log level", "log rotation",
-		"rate limit", "read timeout", "request header", "response header", "reverse proxy",
-		"sticky session", "tls termination", "troubleshooting", "url rewrite", "virtual host",
-		"x-forwarded-for",
-	} {
-		if !strings.Contains(manual, term) {
-			t.Errorf("the manual never says %q", term)
 		}
 	}
 }

@@ -20,12 +20,12 @@ func TestMemberURLs(t *testing.T) {
 		{"no path", "http://10.58.4.21:8080", "http://10.58.4.21:8080", ""},
 		{"a slash alone", "http://10.58.4.21:8080/", "http://10.58.4.21:8080", ""},
 		{"a path", "http://10.58.4.21:8080/app", "http://10.58.4.21:8080/app", "/app"},
-		{"a path with a slash at its end", "https://app.example/app/v2/", "https://app.example:443/app/v2", "/app/v2"},
-		{"by HTTP/2", "h2c://app.example:81/app", "h2c://app.example:81/app", "/app"},
-		{"an encoded slash at its end", "http://a:1/a%2F", "http://a:1/a%2F", "/a%2F"},
+		{"a trailing slash", "https://app.example/app/v2/", "https://app.example:443/app/v2", "/app/v2"},
+		{"HTTP/2", "h2c://app.example:81/app", "h2c://app.example:81/app", "/app"},
+		{"an encoded trailing slash", "http://a:1/a%2F", "http://a:1/a%2F", "/a%2F"},
 		{"both", "http://a:1/a%2F/", "http://a:1/a%2F", "/a%2F"},
-		{"figures in lower case", "http://a:1/caf%c3%a9", "http://a:1/caf%c3%a9", "/caf%c3%a9"},
-		{"what need not be encoded", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "/~a;v=1,b'(c)!*@:$&+="},
+		{"lowercase hex digits", "http://a:1/caf%c3%a9", "http://a:1/caf%c3%a9", "/caf%c3%a9"},
+		{"needless encoding", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "http://a:1/~a;v=1,b'(c)!*@:$&+=", "/~a;v=1,b'(c)!*@:$&+="},
 	} {
 		u := good(t, withMember(row.in), host("10.58.4.1/24")).Farm[0].Member[0].URL
 		if u.String() != row.want || u.EscapedPath() != row.path {
@@ -41,12 +41,12 @@ func TestInvalidMemberURLs(t *testing.T) {
 		{"a query without a path", "http://a:1?x", "remove the query string"},
 		{"a fragment", "http://a:1/app#x", "must have a host and no user name or fragment"},
 		{"a user", "http://u:p@a:1/app", "must have a host and no user name or fragment"},
-		{"a segment of dots", "http://a:1/app/../x", `remove the segment ".."`},
+		{"a dot-dot segment", "http://a:1/app/../x", `remove the segment ".."`},
 		{"a dot alone", "http://a:1/./app", `remove the segment "."`},
-		{"dots that are encoded", "http://a:1/%2e%2e/app", "use . instead of %2e"},
+		{"encoded dots", "http://a:1/%2e%2e/app", "use . instead of %2e"},
 		{"two slashes", "http://a:1/app//x", "use one slash instead of two"},
 		{"two slashes at the end", "http://a:1/app//", "use one slash instead of two"},
-		{"a letter that is no ASCII", "http://a:1/café", `use %C3%A9 instead of "é"`},
+		{"a non-ASCII letter", "http://a:1/café", `use %C3%A9 instead of "é"`},
 		{"a backslash", `http://a:1/app\x`, "use %5C instead of the byte"},
 		{"a bracket", "http://a:1/app[1]", `use %5B instead of the byte "["`},
 		{"a space", "http://a:1/a b", "which is not a URL"},
@@ -60,7 +60,7 @@ func TestInvalidMemberURLs(t *testing.T) {
 	}
 }
 
-// What the file takes as the URL of a member can be written into a request line, and read back the same.
+// An accepted member URL can be written in a request line and parses back to the same URL.
 func FuzzMemberURL(f *testing.F) {
 	for _, s := range []string{"http://a:1/app/", "https://[fd00::1]/a%2Fb", "h2c://a/%c3", "http://a:1/a?", "http://a:1/a/..;/b", "http://a/[", "http://a/;,'"} {
 		f.Add(s)
@@ -78,23 +78,23 @@ func FuzzMemberURL(f *testing.F) {
 			path = "/"
 		}
 		if !strings.Contains(text+"/", path) && !strings.Contains(text, "${") {
-			t.Errorf("%q has the path %q, which does not stand there", text, path)
+			t.Errorf("%q has the path %q, which is not in the input", text, path)
 		}
 		chain, errs := reg.Parse([]string{"byRandom"})
 		if errs != nil {
 			t.Fatal(errs)
 		}
 		if _, err := proxy.NewRoutes([]proxy.Route{{Path: "/x", Farm: "jobs", To: path, Chain: chain}}); err != nil {
-			t.Errorf("%q has the path %q, which no request can have: %v", text, path, err)
+			t.Errorf("%q has the path %q, which is invalid in a request: %v", text, path, err)
 		}
 		again, err := url.Parse(u.String())
 		if u.Opaque == "" && (err != nil || again.String() != u.String()) { // the name of a Unix socket is not encoded
-			t.Errorf("%q is %q, which is read as %v: %v", text, u, again, err)
+			t.Errorf("%q formats as %q, which parses as %v: %v", text, u, again, err)
 		}
 	})
 }
 
-// tomlText writes a text as a string of TOML.
+// tomlText quotes text as a TOML string.
 func tomlText(s string) string {
 	var b strings.Builder
 	for _, r := range s {

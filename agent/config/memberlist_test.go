@@ -13,23 +13,23 @@ import (
 func TestMemberlist(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
-		want       string // bind, port for beats, address that is advertised, seeds
+		want       string // bind address, beat port, advertised address, seeds
 	}{
 		{"nothing", "", "none"},
-		{"an empty table takes the address of the node", "[gossip.memberlist]", "10.58.4.1:4446 4447 10.58.4.1:4446 []"},
+		{"an empty table uses the node's address", "[gossip.memberlist]", "10.58.4.1:4446 4447 10.58.4.1:4446 []"},
 		{
-			"one line of everything", "memberlist = { bind = '10.58.5.1:5000', beat_port = 6000, advertise = '203.0.113.7:7000', join = ['10.58.4.9:4446', 'Web.example.com:5000', '_backhand._udp.example.com'] }",
+			"all settings", "memberlist = { bind = '10.58.5.1:5000', beat_port = 6000, advertise = '203.0.113.7:7000', join = ['10.58.4.9:4446', 'Web.example.com:5000', '_backhand._udp.example.com'] }",
 			"10.58.5.1:5000 6000 203.0.113.7:7000 [10.58.4.9:4446 web.example.com:5000 _backhand._udp.example.com]",
 		},
 		{"another port alone", "[gossip.memberlist]\nbind = ':5000'", "10.58.4.1:5000 5001 10.58.4.1:5000 []"},
 		{"all addresses of the host", "[gossip.memberlist]\nbind = '0.0.0.0:5000'", "0.0.0.0:5000 5001 10.58.4.1:5000 []"},
-		{"all, of IPv6 too", "[gossip.memberlist]\nbind = '[::]:4446'", "[::]:4446 4447 10.58.4.1:4446 []"},
+		{"all addresses, including IPv6", "[gossip.memberlist]\nbind = '[::]:4446'", "[::]:4446 4447 10.58.4.1:4446 []"},
 		{
 			"a template", `[gossip.memberlist]
 bind = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" }}:4446'`, "10.58.5.1:4446 4447 10.58.5.1:4446 []",
 		},
 		{"a seed without a port", "[gossip.memberlist]\njoin = ['10.58.4.9', 'fd58::9']", "10.58.4.1:4446 4447 10.58.4.1:4446 [10.58.4.9:4446 [fd58::9]:4446]"},
-		{"ourselves among the seeds, as in a file for all hosts", "[gossip.memberlist]\njoin = ['10.58.4.1:4446']", "10.58.4.1:4446 4447 10.58.4.1:4446 [10.58.4.1:4446]"},
+		{"this node among the seeds, as in a shared file", "[gossip.memberlist]\njoin = ['10.58.4.1:4446']", "10.58.4.1:4446 4447 10.58.4.1:4446 [10.58.4.1:4446]"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := good(t, "cluster = 'web'\nnode.address = '10.58.4.1:80'\n[gossip]\naccept = ['10.58.0.0/16']\n"+row.text,
@@ -38,10 +38,10 @@ bind = '{{ GetAllInterfaces | include "network" "10.58.5.0/24" | attr "address" 
 			if m := c.Gossip.Memberlist; m != nil {
 				got = fmt.Sprintf("%v %d %v %v", m.Bind, m.BeatPort, m.Advertise, m.Join)
 				if c.Gossip.Alone() {
-					t.Error("it is taken for alone")
+					t.Error("Alone() = true, want false")
 				}
 				if !c.Exposed() {
-					t.Error("it is taken for a trial on this host alone")
+					t.Error("Exposed() = false, want true")
 				}
 				if want := "memberlist discovers from " + m.Advertise.String(); !strings.Contains(c.Summary(), want) {
 					t.Errorf("the summary is %q, want %q in it", c.Summary(), want)
@@ -60,9 +60,9 @@ func TestMemberlistErrors(t *testing.T) {
 		name, text string
 		want       []string
 	}{
-		{"an unknown key", "[gossip.memberlist]\nbinds = ':1'", []string{"7: unknown setting " +
+		{"an unknown setting", "[gossip.memberlist]\nbinds = ':1'", []string{"7: unknown setting " +
 			"gossip.memberlist.binds: did you mean bind?"}},
-		{"no table", "memberlist = true", []string{"6: gossip.memberlist is a boolean: " +
+		{"not a table", "memberlist = true", []string{"6: gossip.memberlist is a boolean: " +
 			"use a table, [gossip.memberlist]"}},
 		{"several", "[[gossip.memberlist]]\nbind = ':1'", []string{"6: gossip.memberlist must be " +
 			"a single table: use [gossip.memberlist]"}},
@@ -77,12 +77,12 @@ func TestMemberlistErrors(t *testing.T) {
 				`use address:port, such as "10.58.4.1:80"`},
 		},
 		{
-			"beats at the same port", "[gossip.memberlist]\nbeat_port = 4446",
+			"beats on the same port", "[gossip.memberlist]\nbeat_port = 4446",
 			[]string{"7: gossip.memberlist.beat_port is 4446, the same port as bind: " +
 				"use a different port"},
 		},
 		{
-			"beats at no port", "[gossip.memberlist]\nbeat_port = 0",
+			"an invalid beat port", "[gossip.memberlist]\nbeat_port = 0",
 			[]string{"7: gossip.memberlist.beat_port is 0: use a number from 1 to 65535"},
 		},
 		{
@@ -91,12 +91,12 @@ func TestMemberlistErrors(t *testing.T) {
 				"default to the next one: set beat_port to a port from 1 to 65534"},
 		},
 		{
-			"advertised nowhere", "[gossip.memberlist]\nadvertise = '0.0.0.0:4446'",
+			"an invalid advertised address", "[gossip.memberlist]\nadvertise = '0.0.0.0:4446'",
 			[]string{`7: gossip.memberlist.advertise "0.0.0.0:4446" has no usable host: ` +
 				"use the address at which other hosts reach this one"},
 		},
 		{
-			"a seed that is none", "[gossip.memberlist]\njoin = ['http://10.58.4.9:4446']",
+			"an invalid seed", "[gossip.memberlist]\njoin = ['http://10.58.4.9:4446']",
 			[]string{`7: gossip.memberlist.join: peer "http://10.58.4.9:4446": want address:port, name:port or an SRV name, ` +
 				`such as 10.58.4.9:4445, web.example.com:4445 or _backhand._udp.example.com`},
 		},
@@ -119,7 +119,7 @@ func TestMemberlistErrors(t *testing.T) {
 	}
 }
 
-// seeds returns that many, as elements of a list.
+// seeds returns the given number of seeds as list elements.
 func seeds(n int) string {
 	var all []string
 	for i := range n {

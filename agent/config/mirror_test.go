@@ -13,7 +13,7 @@ import (
 func TestMirrorIsOffByDefault(t *testing.T) {
 	c := good(t, "cluster = 'web'\n[athena]\nlisten = ':4446'", host())
 	if len(c.Mirror) != 0 || c.Athena.Mirrored {
-		t.Errorf("without [[mirror]] it is %+v, and others may mirror to us: %v", c.Mirror, c.Athena.Mirrored)
+		t.Errorf("without [[mirror]]: got mirrors %+v and Mirrored = %v, want none and false", c.Mirror, c.Athena.Mirrored)
 	}
 }
 
@@ -35,17 +35,17 @@ server_name = 'engine.internal'
 	}
 	a, b := c.Mirror[0], c.Mirror[1]
 	if a.To.String() != "http://10.58.4.2:4446/athena" || a.Every != 2*time.Second || a.Token != "" {
-		t.Errorf("the first is %+v", a)
+		t.Errorf("unexpected first mirror: %+v", a)
 	}
 	if b.To.String() != "https://Standby.example" || b.Every != time.Hour || b.Token != secretToken || b.TokenFile != "/t" ||
 		b.Identity.ServerName != "engine.internal" {
-		t.Errorf("the second is %+v", b)
+		t.Errorf("unexpected second mirror: %+v", b)
 	}
 	if want := "; mirrors to http://10.58.4.2:4446/athena and https://Standby.example"; !strings.HasSuffix(c.Summary(), want) {
-		t.Errorf("the summary is %q", c.Summary())
+		t.Errorf("the summary %q does not end with the mirror targets", c.Summary())
 	}
 	if len(c.Warnings) != 0 {
-		t.Errorf("it warns: %q", c.Warnings)
+		t.Errorf("unexpected warnings: %q", c.Warnings)
 	}
 }
 
@@ -57,22 +57,22 @@ func TestMirrorErrors(t *testing.T) {
 	}
 	engine := "[athena]\nlisten = ':4446'\n"
 	runErrorCases(t, []errorCase{
-		{"without [athena] all is well", to("http://10.58.4.2:4446/athena"), nil},
-		{"a host name and the default port are well", to("https://standby/athena"), nil},
-		{"no engine", "[[mirror]]\nevery = '2s'", []string{"2: mirror.to is missing: " +
+		{"valid without [athena]", to("http://10.58.4.2:4446/athena"), nil},
+		{"valid with a host name and the default port", to("https://standby/athena"), nil},
+		{"no target", "[[mirror]]\nevery = '2s'", []string{"2: mirror.to is missing: " +
 			`add to = "http://10.58.4.2:4446/athena"`}},
-		{"a misspelt key", to("http://10.58.4.2/") + "\nevry = '2s'", []string{"4: unknown setting mirror.evry: did you mean every?"}},
+		{"a misspelled setting", to("http://10.58.4.2/") + "\nevry = '2s'", []string{"4: unknown setting mirror.evry: did you mean every?"}},
 		{"no scheme", to("10.58.4.2:4446/athena"), []string{""}},
 		{"another scheme", to("ftp://10.58.4.2/athena"), wrong("ftp://10.58.4.2/athena", "is neither http:// nor https://")},
 		{"a password", to("http://a:b@10.58.4.2/"), wrong("http://a:b@10.58.4.2/",
 			"contains credentials (put the token in token_file instead)")},
 		{"no host", to("http:///athena"), wrong("http:///athena", "has no host")},
-		{"a port that there is not", to("http://h:70000/"), wrong("http://h:70000/",
+		{"an invalid port", to("http://h:70000/"), wrong("http://h:70000/",
 			"has a port outside 1 to 65535")},
 		{"a query", to("http://h/athena?x=1"), wrong("http://h/athena?x=1", "has a query or fragment")},
 		{"a mere question mark", to("http://h/athena?"), wrong("http://h/athena?",
 			"has a query or fragment")},
-		{"an engine twice", to("http://h/athena") + "\n" + to("http://h/athena/"), []string{"5: mirror.to http://h/athena appears twice: remove one"}},
+		{"a duplicate target", to("http://h/athena") + "\n" + to("http://h/athena/"), []string{"5: mirror.to http://h/athena appears twice: remove one"}},
 		{
 			"this agent itself", engine + to("http://10.58.4.1:4446/athena"),
 			[]string{"5: mirror.to http://10.58.4.1:4446/athena points to this agent's own " +
@@ -89,10 +89,10 @@ func TestMirrorErrors(t *testing.T) {
 		{"too rarely", to("http://h/") + "\nevery = '61m'", []string{"4: mirror.every is 61m: " +
 			"use a duration from 500ms to 1h"}},
 		{"a relative file", to("http://h/") + "\ntoken_file = 'token'", []string{`4: mirror.token_file is not an absolute path: use the path of a file such as "/etc/backhand/mirror.token"; never put the token itself in the configuration file`}},
-		{"a file that is not there", to("http://h/") + "\ntoken_file = '/x'", []string{"4: mirror.token_file cannot be read: open /x: no such file: correct the path, or give the agent's user read access"}},
-		{"nine of them", strings.Repeat("[[mirror]]\nto = 'http://h/'\n", 9), []string{"18: [[mirror]] appears 9 times: the maximum is 8"}},
-		{"[mirror] that is no list", "[mirror]\nto = 'http://h/'", []string{"2: mirror must be an array of tables: use [[mirror]], or [ { ... } ] on one line"}},
-		{"mirror that is no truth", "[athena]\nlisten = ':4446'\nmirror = 'yes'", []string{"4: athena.mirror is a string: use true or false, without quotes"}},
+		{"a missing file", to("http://h/") + "\ntoken_file = '/x'", []string{"4: mirror.token_file cannot be read: open /x: no such file: correct the path, or give the agent's user read access"}},
+		{"nine mirrors", strings.Repeat("[[mirror]]\nto = 'http://h/'\n", 9), []string{"18: [[mirror]] appears 9 times: the maximum is 8"}},
+		{"[mirror] instead of [[mirror]]", "[mirror]\nto = 'http://h/'", []string{"2: mirror must be an array of tables: use [[mirror]], or [ { ... } ] on one line"}},
+		{"mirror is not a boolean", "[athena]\nlisten = ':4446'\nmirror = 'yes'", []string{"4: athena.mirror is a string: use true or false, without quotes"}},
 	})
 }
 
@@ -102,22 +102,22 @@ func TestMirrorTokenErrors(t *testing.T) {
 		mode       fs.FileMode
 		want       string
 	}{
-		{"a good file", secretToken, 0o600, ""},
+		{"a valid file", secretToken, 0o600, ""},
 		{
-			"one that everybody can read", secretToken, 0o644,
+			"a world-readable file", secretToken, 0o644,
 			"f:4: mirror.token_file: /t has mode 0644, which lets other users read it",
 		},
-		{"one without a token", "# none\n", 0o600, "f:4: mirror.token_file: /t contains no token"},
+		{"no token", "# none\n", 0o600, "f:4: mirror.token_file: /t contains no token"},
 		{
-			"one with two", secretToken + "\n" + secretToken, 0o600,
+			"two tokens", secretToken + "\n" + secretToken, 0o600,
 			"f:4: mirror.token_file: /t:2: more than one token",
 		},
 		{
-			"one with a short token", secretToken[:15], 0o600,
+			"a short token", secretToken[:15], 0o600,
 			"f:4: mirror.token_file: /t:1: expected only the token",
 		},
 		{
-			"one with a blank in it", "x " + secretToken, 0o600,
+			"a token with a space", "x " + secretToken, 0o600,
 			"f:4: mirror.token_file: /t:1: expected only the token",
 		},
 	} {
@@ -127,7 +127,7 @@ func TestMirrorTokenErrors(t *testing.T) {
 		case (err == nil) != (row.want == ""), err != nil && !strings.HasPrefix(err.Error(), row.want):
 			t.Errorf("%s: %v, want %q", row.name, err, row.want)
 		case err != nil && strings.Contains(err.Error(), "s3cr3t"):
-			t.Errorf("%s: the token is shown: %v", row.name, err)
+			t.Errorf("%s: the error reveals the token: %v", row.name, err)
 		}
 	}
 }
@@ -148,12 +148,12 @@ func TestMirrorWarnings(t *testing.T) {
 		c := good(t, "cluster = 'web'\n"+text, withTokenFile(secretToken, 0o600))
 		got := strings.Join(c.Warnings, "\n")
 		if !strings.HasPrefix(got, want) || want == "" && got != "" {
-			t.Errorf("of\n%s\nit warns %q, want %q", text, got, want)
+			t.Errorf("for\n%s\ngot warnings %q, want %q", text, got, want)
 		}
 	}
 }
 
-// FuzzMirrorTo: what is taken for the URL of an engine can be connected to, and is read again as it is written.
+// An accepted mirror target is a URL that can be dialed and that parses back to itself.
 func FuzzMirrorTo(f *testing.F) {
 	for _, s := range []string{exampleMirror, "https://[::1]/", "http://h:1/a b", "http://h/%2e%2e/x", "http://h:/", ""} {
 		f.Add(s)
@@ -164,11 +164,11 @@ func FuzzMirrorTo(f *testing.F) {
 			return
 		}
 		if !isHost(u.Hostname()) || u.User != nil || u.RawQuery != "" || strings.HasSuffix(u.Path, "/") || node.HostPort(u) == "" {
-			t.Fatalf("%q is taken for %+v", text, u)
+			t.Fatalf("%q is accepted as the unusable URL %+v", text, u)
 		}
 		again, err := ParseMirror(u.String())
 		if err != nil || again.String() != u.String() {
-			t.Fatalf("%q is written as %q, and read as %v, %v", text, u, again, err)
+			t.Fatalf("%q formats as %q, which parses as %v, %v", text, u, again, err)
 		}
 	})
 }

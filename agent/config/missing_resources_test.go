@@ -27,18 +27,18 @@ func TestTemplatesSkipVirtualIPs(t *testing.T) {
 	const joined = `{{ GetAllInterfaces | include "network" "10.58.0.0/16" | join "address" " " }}:80`
 	for _, row := range []struct{ name, address, addrs, want string }{
 		{"keepalived's", network, "eth0 10.58.4.1/24, eth0 10.58.4.100/32", "10.58.4.1:80"},
-		{"before its own", network, "eth0 10.58.4.100/32, eth0 10.58.4.1/24", "10.58.4.1:80"},
+		{"listed before the host's own address", network, "eth0 10.58.4.100/32, eth0 10.58.4.1/24", "10.58.4.1:80"},
 		{"secondary", network, "eth0 10.58.4.1/24, eth0 10.58.4.100/24, eth0 10.58.4.101/24", "10.58.4.1:80"},
 		{"on loopback, as with direct routing", network, "lo 10.58.4.100/32, eth0 10.58.4.1/24", "10.58.4.1:80"},
 		{"in a list", joined, "eth0 10.58.4.1/24, eth0 10.58.4.100/32", "10.58.4.1:80"},
-		{"by the interface's name", `{{ GetInterfaceIP "eth0" }}:80`, "eth0 10.58.4.1/24, eth0 10.9.9.9/32", "10.58.4.1:80"},
-		{"of IPv6", `[{{ GetAllInterfaces | include "network" "fd58::/16" | attr "address" }}]:80`, "eth0 fd58::1/64, eth0 fd58::100/128", "[fd58::1]:80"},
-		{"the host's only one", network, "eth0 10.58.4.1/32", "10.58.4.1:80"},
+		{"by interface name", `{{ GetInterfaceIP "eth0" }}:80`, "eth0 10.58.4.1/24, eth0 10.9.9.9/32", "10.58.4.1:80"},
+		{"IPv6", `[{{ GetAllInterfaces | include "network" "fd58::/16" | attr "address" }}]:80`, "eth0 fd58::1/64, eth0 fd58::100/128", "[fd58::1]:80"},
+		{"the host's only address", network, "eth0 10.58.4.1/32", "10.58.4.1:80"},
 		{"two networks", network, "eth0 10.58.4.1/24, eth1 10.58.5.1/24", ""},
 		{"two networks of one interface", network, "eth0 10.58.4.1/24, eth0 10.58.5.1/24", ""},
 		{"two hosts' networks", network, "eth0 10.58.4.1/32, eth0 10.58.4.2/32", ""},
-		{"an address of its own on loopback, as with BGP", network, "lo 10.58.0.1/32, eth0 10.58.4.1/31", ""},
-		{"two of IPv6 in one network", `[{{ GetAllInterfaces | include "network" "fd58::/16" | attr "address" }}]:80`, "eth0 fd58::1/64, eth0 fd58::2/64", ""},
+		{"the host's own address on loopback, as with BGP", network, "lo 10.58.0.1/32, eth0 10.58.4.1/31", ""},
+		{"two IPv6 addresses in one network", `[{{ GetAllInterfaces | include "network" "fd58::/16" | attr "address" }}]:80`, "eth0 fd58::1/64, eth0 fd58::2/64", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			text, env := "cluster = 'web'\nnode.address = '"+row.address+"'\n", onHost(strings.Split(row.addrs, ", ")...)
@@ -82,10 +82,10 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 		listens    []string
 		lacks      string
 	}{
-		{"an address in figures", "[node]\naddress = '10.58.4.1:80'\n[[listen]]\naddress = ':80'\n" + rest, true, []string{":80", ""}, "node.address 10.58.4.1:80"},
+		{"a literal address", "[node]\naddress = '10.58.4.1:80'\n[[listen]]\naddress = ':80'\n" + rest, true, []string{":80", ""}, "node.address 10.58.4.1:80"},
 		{"a template", "[node]\naddress = '" + match + ":80'\n[[listen]]\naddress = ':80'\n" + rest, true, []string{":80", ""}, "node.address " + match},
 		{"a bridge", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = ':80'\n" + strings.Replace(rest, "[gossip]", "[gossip]\ninterface = 'br0'", 1), true, []string{":80", ""}, "gossip.interface br0"},
-		{"whom to believe", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = ':80'\n" + strings.Replace(rest, "'10.58.0.0/16'", "'"+match+"'", 1), true, []string{":80", ""}, "gossip.accept " + match},
+		{"accepted networks", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = ':80'\n" + strings.Replace(rest, "'10.58.0.0/16'", "'"+match+"'", 1), true, []string{":80", ""}, "gossip.accept " + match},
 		{"a listener's address", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = '10.58.4.1:80'\n" + rest, false, []string{"10.58.4.1:80", ""}, "listen.address 10.58.4.1:80"},
 		{"a listener's template never becomes :80", "[node]\naddress = '10.9.9.9:80'\n[[listen]]\naddress = ':81'\n[[listen]]\naddress = '" + match + ":80'\n" + rest, false, []string{":81", ""}, "listen.address " + match},
 		{
@@ -99,7 +99,7 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			text, env := "cluster = 'web'\n"+row.text, onHost("eth0 10.9.9.9/24")
 			if found(t, text, env, ForRun()) == nil {
-				t.Error("'backhand check' finds no mistake")
+				t.Error("'backhand check' reports no error")
 			}
 			c := good(t, text, env, ForRun(), Lenient())
 			var lacks []string
@@ -107,7 +107,7 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 				lacks = append(lacks, x.What)
 			}
 			if got := strings.Join(lacks, ", "); got != row.lacks || c.Gossip.Alone() != row.alone || len(c.Warnings) == 0 {
-				t.Errorf("it lacks %s, want %s; alone: %v, want %v; warnings %q", got, row.lacks, c.Gossip.Alone(), row.alone, c.Warnings)
+				t.Errorf("missing: %s, want %s; standalone: %v, want %v; warnings %q", got, row.lacks, c.Gossip.Alone(), row.alone, c.Warnings)
 			}
 			if d := cmp.Diff(row.listens, listens(c)); d != "" {
 				t.Errorf("listeners (-want +got):\n%s", d)
@@ -117,10 +117,10 @@ func TestMissingResourcesDoNotPreventStart(t *testing.T) {
 	bind := onHost("eth0 10.58.4.1/24")
 	bind.Nonlocal = func(is4 bool) bool { return is4 }
 	if c := good(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '10.58.4.100:80'\n[[listen]]\naddress = ':81'\n", bind, ForRun()); len(c.Listen) != 2 {
-		t.Errorf("with ip_nonlocal_bind: %+v", c.Listen)
+		t.Errorf("with ip_nonlocal_bind: got %+v, want 2 listeners", c.Listen)
 	}
 	if got := found(t, "cluster = 'web'\n"+node+"[[listen]]\naddress = '[fd58::9]:80'\n", bind); len(got) != 1 {
-		t.Errorf("with that of IPv4 alone: %q", got)
+		t.Errorf("with ip_nonlocal_bind for IPv4 only: got %q, want one error", got)
 	}
 }
 
@@ -135,22 +135,22 @@ func TestOneBadCertificateAmongGoodOnes(t *testing.T) {
 	const plain = "[[listen]]\naddress = ':80'\n"
 	for _, row := range []struct {
 		name, text string
-		listens    int // 0: a mistake
+		listens    int // 0 means an error
 	}{
 		{"lost", listen(":443", "good", "lost"), 1},
 		{"broken", listen(":443", "broken", "good"), 1},
-		{"the only one of a listener, which never speaks plain text", plain + listen(":443", "lost"), 1},
-		{"the only one of the only listener", listen(":443", "lost"), 0},
-		{"all of all listeners", listen(":443", "lost", "broken") + listen(":444", "lost"), 0},
+		{"a listener's only certificate, with no fallback to plain HTTP", plain + listen(":443", "lost"), 1},
+		{"the only certificate of the only listener", listen(":443", "lost"), 0},
+		{"all certificates of all listeners", listen(":443", "lost", "broken") + listen(":444", "lost"), 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			text, env := "cluster = 'web'\n"+row.text, withFiles(t, host())
 			if found(t, text, env) == nil {
-				t.Error("'backhand check' finds no mistake")
+				t.Error("'backhand check' reports no error")
 			}
 			if row.listens == 0 {
 				if found(t, text, env, ForRun(), Lenient()) == nil {
-					t.Error("an agent starts by which nobody can come")
+					t.Error("the agent would start without any listener")
 				}
 				return
 			}
@@ -178,13 +178,13 @@ status.allow = 'OWN'
 		}
 	}
 	if got := fmt.Sprint(found(t, text, host())); strings.Count(got, "matches no address") != 5 {
-		t.Errorf("without eth0: %s", got)
+		t.Errorf("without eth0: got %s, want 5 errors", got)
 	}
 	if got := sum(good(t, text, host(), Lenient())); got != "www1  [] [] []\n" {
-		t.Errorf("an agent without eth0 runs with %q", got)
+		t.Errorf("without eth0: unexpected configuration %q", got)
 	}
 	if got := good(t, "cluster = '{{ site }}'", host()).Warnings; !strings.Contains(fmt.Sprint(got),
 		"does not support templates") {
-		t.Errorf("a template as the cluster: %q", got)
+		t.Errorf("a template as the cluster name: got %q, want it rejected", got)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// chainOfThree returns a server's certificate, its issuer and the root, and the server's key, in PEM.
+// chainOfThree returns a server certificate, its issuer, the root and the server's key, in PEM.
 func chainOfThree() (leaf, issuer, root, key string) {
 	var last *certtest.Pair
 	next := func(name string) string {
@@ -37,14 +37,14 @@ func TestCertificateFileVariants(t *testing.T) {
 		damaged          bool
 	}{
 		{name: "any order", text: key + root + leaf + issuer},
-		{name: "text between", text: strings.ReplaceAll(all, "-----BEGIN", "Bag Attributes\nsubject=gr\xfcn\n-----BEGIN")},
-		{name: "a mark and CRLF", text: "\ufeff" + strings.ReplaceAll(all, "\n", "\r\n")},
+		{name: "text between blocks", text: strings.ReplaceAll(all, "-----BEGIN", "Bag Attributes\nsubject=gr\xfcn\n-----BEGIN")},
+		{name: "a byte order mark and CRLF", text: "\ufeff" + strings.ReplaceAll(all, "\n", "\r\n")},
 		{name: "glued", text: strings.ReplaceAll(all, "-\n-", "--")},
 		{name: "indented", text: strings.ReplaceAll(all, "\n", "\n    ")},
-		{name: "in one line", text: strings.ReplaceAll(all, "\n", " ")},
-		{name: "out of JSON", text: strconv.Quote(all)},
-		{name: "one put out of use stays so", text: key + leaf + issuer + "# " + strings.ReplaceAll(root, "\n", "\n# "), sent: leaf + issuer},
-		{name: "one cut off is said", text: leaf + issuer[:100] + root + key, sent: leaf + root, damaged: true},
+		{name: "on one line", text: strings.ReplaceAll(all, "\n", " ")},
+		{name: "copied from JSON", text: strconv.Quote(all)},
+		{name: "a commented-out block is ignored", text: key + leaf + issuer + "# " + strings.ReplaceAll(root, "\n", "\n# "), sent: leaf + issuer},
+		{name: "a truncated block is reported", text: leaf + issuer[:100] + root + key, sent: leaf + root, damaged: true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			env := host()
@@ -52,16 +52,16 @@ func TestCertificateFileVariants(t *testing.T) {
 			c := good(t, "cluster = 'web'\n[[listen]]\naddress = ':443'\ncertificates = [{ cert = '/both' }]", env)
 			want, err := tls.X509KeyPair([]byte(cmp.Or(row.sent, all)), []byte(key))
 			if got := c.Listen[0].Certificates[0].Pair; err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%d certificates for %v; %v", len(got.Certificate), got.Leaf.Subject, err)
+				t.Errorf("wrong chain: %d certificates for %v; %v", len(got.Certificate), got.Leaf.Subject, err)
 			}
 			if strings.Contains(fmt.Sprint(c.Warnings), "truncated") != row.damaged {
-				t.Errorf("the warnings are %q", c.Warnings)
+				t.Errorf("unexpected warnings: %q", c.Warnings)
 			}
 		})
 	}
 }
 
-// A whole block is found, whatever stands in the lines before it.
+// A complete block is found regardless of the lines before it.
 func FuzzPEM(f *testing.F) {
 	f.Add("-----BEGIN A-----\n", []byte("\xff\xff\xff"))
 	f.Fuzz(func(t *testing.T, before string, data []byte) {

@@ -10,43 +10,43 @@ func TestPortConflicts(t *testing.T) {
 	const meet = "[gossip.memberlist]\njoin = ['10.58.4.9:4446']\n"
 	for _, row := range []struct{ name, text, want string }{
 		{
-			"athena at memberlist's default", meet + "[athena]\nlisten = '10.58.4.1:4446'",
+			"athena on memberlist's default port", meet + "[athena]\nlisten = '10.58.4.1:4446'",
 			`needs port 4446 on 10.58.4.1 (TCP), which conflicts with athena.listen "10.58.4.1:4446"`,
 		},
 		{
-			"athena at all addresses", meet + "[athena]\nlisten = ':4446'",
+			"athena on all addresses", meet + "[athena]\nlisten = ':4446'",
 			"(TCP), which conflicts with athena.listen",
 		},
-		{"athena at another address", meet + "[athena]\nlisten = '127.0.0.1:4446'", ""},
-		{"athena at the port of beats, which is of UDP", meet + "[athena]\nlisten = '10.58.4.1:4447'", ""},
+		{"athena on another address", meet + "[athena]\nlisten = '127.0.0.1:4446'", ""},
+		{"athena on the beat port, which is UDP", meet + "[athena]\nlisten = '10.58.4.1:4447'", ""},
 		{
 			"a listener", meet + "bind = '0.0.0.0:80'\n[[listen]]\naddress = '10.58.4.1:80'",
 			`which conflicts with [[listen]] "10.58.4.1:80"`,
 		},
 		{
-			"memberlist at all addresses", meet + "bind = '[::]:81'\n[[listen]]\naddress = '10.58.4.1:81'",
+			"memberlist on all addresses", meet + "bind = '[::]:81'\n[[listen]]\naddress = '10.58.4.1:81'",
 			"needs port 81 on :: (TCP)",
 		},
 		{
-			"HAProxy's question", meet + "bind = '10.58.4.1:4448'\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n[agent_check]\nlisten = ':4448'",
+			"the HAProxy agent check", meet + "bind = '10.58.4.1:4448'\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n[agent_check]\nlisten = ':4448'",
 			"which conflicts with agent_check.listen",
 		},
 		{
-			"peers at memberlist's port", "listen = '10.58.4.1:4446'\npeers = ['10.58.4.9:4445']\n" + meet,
+			"peers on memberlist's port", "listen = '10.58.4.1:4446'\npeers = ['10.58.4.9:4445']\n" + meet,
 			"(UDP), which conflicts with gossip.listen 10.58.4.1:4446",
 		},
 		{
-			"peers at the port of its beats", "listen = '10.58.4.1:4447'\npeers = ['10.58.4.9:4445']\n" + meet,
+			"peers on memberlist's beat port", "listen = '10.58.4.1:4447'\npeers = ['10.58.4.9:4445']\n" + meet,
 			"beat_port needs port 4447 on 10.58.4.1 (UDP)",
 		},
 		{
-			"a group at memberlist's port", "send = ['239.255.221.20:4446']\n" + meet,
+			"a group on memberlist's port", "send = ['239.255.221.20:4446']\n" + meet,
 			"(UDP), which conflicts with gossip.send 239.255.221.20:4446",
 		},
-		{"a group at peers' port, which they share", "send = ['239.255.221.20:4445']\npeers = ['10.58.4.9:4445']\n", ""},
-		{"all of them at their defaults", "send = ['239.255.221.20:4445']\npeers = ['10.58.4.9:4445']\n" + meet + "[[listen]]\naddress = ':80'", ""},
+		{"a group can share the peers' port", "send = ['239.255.221.20:4445']\npeers = ['10.58.4.9:4445']\n", ""},
+		{"all defaults", "send = ['239.255.221.20:4445']\npeers = ['10.58.4.9:4445']\n" + meet + "[[listen]]\naddress = ':80'", ""},
 		{
-			"one address beside all", "[[listen]]\naddress = ':80'\n[[listen]]\naddress = '10.58.4.1:80'",
+			"a specific address and a wildcard", "[[listen]]\naddress = ':80'\n[[listen]]\naddress = '10.58.4.1:80'",
 			`listen.address "10.58.4.1:80" conflicts with ":80"`,
 		},
 		{
@@ -54,7 +54,7 @@ func TestPortConflicts(t *testing.T) {
 			"conflicts with",
 		},
 		{
-			"the socket of commands", "[[listen]]\naddress = 'unix:/s/control.sock'",
+			"the control socket", "[[listen]]\naddress = 'unix:/s/control.sock'",
 			"is the agent's control socket",
 		},
 	} {

@@ -120,24 +120,24 @@ func TestRewriteTargets(t *testing.T) {
 	const long = "internal-web-1234567890.eu-west-1.elb.example.com"
 	for _, row := range []struct {
 		what, to         string
-		farm, url, route string // url "": the farm of that name; else the only member's
+		farm, url, route string // url is that of the only member, or "" for a named farm
 	}{
 		{"a farm", "http://farm_one/reports/", "farm_one", "", "/reports"},
-		{"a farm, without slash at the end", "http://farm_one/reports", "farm_one", "", "/reports"},
+		{"a farm without a trailing slash", "http://farm_one/reports", "farm_one", "", "/reports"},
 		{"the root of a farm", "http://farm_one/", "farm_one", "", "/"},
 		{"a farm alone", "http://farm_one", "farm_one", "", "/"},
-		{"a word that nobody knows is a farm of others", "http://Farm-Two", "Farm-Two", "", "/"},
+		{"an unknown word is a farm of other nodes", "http://Farm-Two", "Farm-Two", "", "/"},
 		{"a farm with a dot", "http://farm.one/a%20b/c/d", "farm.one", "", "/a%20b/c/d"},
-		{"one that this host serves", "http://served.here/", "served.here", "", "/"},
-		{"one that another route names", "http://routed.to/", "routed.to", "", "/"},
+		{"a farm that this host serves", "http://served.here/", "served.here", "", "/"},
+		{"a farm that another route names", "http://routed.to/", "routed.to", "", "/"},
 		{"a host", "http://App.example:8080/x/", "app.example:8080", "http://app.example:8080", "/x"},
 		{"a host without a port", "http://app.example", "app.example:80", "http://app.example:80", "/"},
-		{"a host that speaks TLS", "https://app.example/x", "app.example:443", "https://app.example:443", "/x"},
-		{"a host that speaks HTTP/2", "h2c://app:81/x", "app:81", "h2c://app:81", "/x"},
+		{"a TLS host", "https://app.example/x", "app.example:443", "https://app.example:443", "/x"},
+		{"an HTTP/2 host", "h2c://app:81/x", "app:81", "h2c://app:81", "/x"},
 		{"a word with a port", "http://localhost:8080/", "localhost:8080", "http://localhost:8080", "/"},
 		{"an address", "http://10.58.4.30/x", "10.58.4.30:80", "http://10.58.4.30:80", "/x"},
-		{"an address of IPv6", "http://[fd00::1]/x", "[fd00::1]:80", "http://[fd00::1]:80", "/x"},
-		{"a host that is too long for a name", "http://" + long + "/x", "internal-web-1234567890~2ad6802d", "http://" + long + ":80", "/x"},
+		{"an IPv6 address", "http://[fd00::1]/x", "[fd00::1]:80", "http://[fd00::1]:80", "/x"},
+		{"a host that is too long for a farm name", "http://" + long + "/x", "internal-web-1234567890~2ad6802d", "http://" + long + ":80", "/x"},
 	} {
 		c := good(t, `cluster = 'web'
 [node]
@@ -168,12 +168,12 @@ to = '`+row.to+`'
 		}
 		if row.url == "" {
 			if len(hosts) != 0 {
-				t.Errorf("%s: %s is a farm by itself: %+v", row.what, row.to, hosts)
+				t.Errorf("%s: %s created an implicit farm: %+v", row.what, row.to, hosts)
 			}
 			continue
 		}
 		if len(hosts) != 1 || len(hosts[0].Member) != 1 {
-			t.Errorf("%s: %s is no farm by itself: %+v", row.what, row.to, hosts)
+			t.Errorf("%s: %s did not create an implicit farm with one member: %+v", row.what, row.to, hosts)
 			continue
 		}
 		f, m := hosts[0], hosts[0].Member[0]
@@ -181,18 +181,18 @@ to = '`+row.to+`'
 			t.Errorf("%s: %s is farm %q with member %q at %v", row.what, row.to, f.Name, m.Name, m.URL)
 		}
 		if d := cmp.Diff(c.Farm[0].Reach, f.Reach); d != "" {
-			t.Errorf("%s: it is reached otherwise than other farms (-want +got):\n%s", row.what, d)
+			t.Errorf("%s: connection settings differ from other farms' (-want +got):\n%s", row.what, d)
 		}
 		if d := cmp.Diff(candidacy.DefaultChain(), f.Chain.Text()); d != "" {
-			t.Errorf("%s: its chain (-default +got):\n%s", row.what, d)
+			t.Errorf("%s: chain (-default +got):\n%s", row.what, d)
 		}
 	}
 	if r := good(t, "cluster = 'web'\n[[route]]\npath = '/app'\nfarm = 'web'\n", host()).Route[0]; r.To != "" {
-		t.Errorf("a route that does not rewrite leads to %q", r.To)
+		t.Errorf("a route without a rewrite has To = %q, want it empty", r.To)
 	}
 }
 
-// Whether a name with a dot is a farm of other nodes or a host, nobody can tell from the file.
+// The configuration alone does not show whether a dotted name is a farm of other nodes or a host.
 func TestAmbiguousRewriteHost(t *testing.T) {
 	const head = "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\naccept = ['10.58.4.0/24']\n" +
 		"[[listen]]\naddress = '127.0.0.1:80'\n"
@@ -203,7 +203,7 @@ func TestAmbiguousRewriteHost(t *testing.T) {
 		{"a name with a dot", head + "[[route]]\npath = '/'\nto = 'http://app.example/'\n", true},
 		{"the same with its port", head + "[[route]]\npath = '/'\nto = 'http://app.example:80/'\n", false},
 		{"an address", head + "[[route]]\npath = '/'\nto = 'http://10.58.4.30/'\n", false},
-		{"a name with a dot where there are no other nodes", "cluster = 'web'\n[[route]]\npath = '/'\nto = 'http://app.example/'\n", false},
+		{"a name with a dot on a standalone agent", "cluster = 'web'\n[[route]]\npath = '/'\nto = 'http://app.example/'\n", false},
 	} {
 		warnings := good(t, row.text, host("10.58.4.1/24")).Warnings
 		got := strings.Contains(strings.Join(warnings, "\n"),
@@ -220,7 +220,7 @@ func TestAmbiguousRewriteHost(t *testing.T) {
 	}
 }
 
-// What the file takes as the goal of a route, the proxy takes as well.
+// The proxy accepts every rewrite target that the configuration accepts.
 func FuzzRewriteTo(f *testing.F) {
 	for _, s := range []string{
 		"http://farm_one/reports/", "http://a", "http://a:80/", "https://a/", "http://a/%2e%2e/", "http://a//b", "http://a/%zz", "http://a/ü",
@@ -241,12 +241,12 @@ func FuzzRewriteTo(f *testing.F) {
 		if g.url != nil {
 			names = []string{g.implicitFarmName()}
 			if addr := node.HostPort(g.url); addr != g.url.Host {
-				t.Errorf("%q is at %q, but it should be at %q", text, g.url.Host, addr)
+				t.Errorf("%q has the address %q, want %q", text, g.url.Host, addr)
 			}
 		}
 		for _, farm := range names {
 			if _, err := proxy.NewRoutes([]proxy.Route{{Path: "/x", Farm: farm, To: g.path, Chain: c}}); err != nil {
-				t.Errorf("%q gives farm %q and path %q, which is no route: %v", text, farm, g.path, err)
+				t.Errorf("%q gives farm %q and path %q, which the proxy rejects: %v", text, farm, g.path, err)
 			}
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"backhand/candidacy"
 )
 
-// withRoute reads a file whose first route, from line 3 on, is that text.
+// withRoute parses a configuration whose first route, from line 3 on, is the given text.
 func withRoute(t *testing.T, text string, opts ...Option) (*Config, error) {
 	text = "cluster = 'c'\n[[route]]\n" + text + "\n[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://10.58.4.9' }]\n[[listen]]\naddress = ':80'\n"
 	return Parse("f", []byte(text), withAnyFile(t, host("10.58.4.1/24")), candidacy.Builtin(), opts...)
@@ -129,14 +129,14 @@ func TestResponseRuleBesideVirtualHostWarns(t *testing.T) {
 
 func TestAgentStartsWithoutUsersFile(t *testing.T) {
 	if c, err := withRoute(t, "users = '/a.pem'\nallow = []", Lenient()); err != nil || c.Route[0].Users == "" || c.Route[0].Allow == nil {
-		t.Errorf("it does not, or the route is open: %v", err)
+		t.Errorf("the agent would not start, or the route is unprotected: %v", err)
 	}
 }
 
 func TestFrontExamplesLoadUnmodified(t *testing.T) {
 	files, _ := filepath.Glob("../../contrib/examples/fronts/*.toml")
 	if len(files) == 0 {
-		t.Fatal("there are none")
+		t.Fatal("found no examples")
 	}
 	for _, file := range files {
 		text, _ := os.ReadFile(file)
@@ -169,9 +169,9 @@ func TestAgentStartsWithoutClientCA(t *testing.T) {
 	}
 	text := []byte("cluster = 'c'" + tlsListener + "client_ca = '/lost.pem'")
 	if c, err := Parse("f", text, env, candidacy.Builtin(), Lenient()); err != nil || len(c.Listen) != 1 || len(c.Absent) != 1 {
-		t.Errorf("it does not, or does not say so: %v", err)
+		t.Errorf("the agent would not start, or does not report the missing CA: %v", err)
 	}
 	if _, err := Parse("f", text, env, candidacy.Builtin()); err == nil {
-		t.Error("check finds no mistake")
+		t.Error("'backhand check' reports no error")
 	}
 }

@@ -5,7 +5,7 @@ import "testing"
 func TestRouteErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
 		{
-			"statuses that are no errors of a member", `[[route]]
+			"statuses that are not server errors", `[[route]]
 path = '/'
 farm = 'a'
 error_on = [
@@ -120,7 +120,7 @@ path = '/'`,
 				"change or remove one of the routes"},
 		},
 		{
-			"the same path for hosts of which one is shared", `[[route]]
+			"the same path for overlapping hosts", `[[route]]
 host = ['a', 'b']
 path = '/x'
 farm = 'a'

@@ -16,10 +16,10 @@ import (
 	"backhand/candidacy"
 )
 
-// secretToken is what no error may show.
+// secretToken must not appear in any error.
 const secretToken = "s3cr3t-0123456789abcdef"
 
-// withTokenFile gives a host one file of tokens, /t.
+// withTokenFile adds the token file /t to a host.
 func withTokenFile(text string, mode fs.FileMode) Env {
 	e := host("10.58.4.1/24")
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
@@ -45,13 +45,14 @@ func TestTokenFile(t *testing.T) {
 		token("deploy", secretToken, "status", "update"),
 		token("watch", "x"+secretToken, "status"),
 		token("boss", "y"+secretToken, "balance", "status", "update", "mirror"),
-		token("deploy", "z"+secretToken, "balance", "mirror"), // one more for the same, so that the first can be replaced
+		// a second token with the same name, for rotation
+		token("deploy", "z"+secretToken, "balance", "mirror"),
 	}
 	if d := cmp.Diff(want, got.Tokens); d != "" || got.TokenFile != "/t" {
-		t.Errorf("of %q (-want +got):\n%s", got.TokenFile, d)
+		t.Errorf("%q (-want +got):\n%s", got.TokenFile, d)
 	}
 	if !got.Opened("update") || (&Athena{Tokens: want[1:2]}).Opened("update") {
-		t.Error("update is opened by the first token, and not by the second")
+		t.Error("Opened(\"update\") must be true with the first token and false with only the second")
 	}
 }
 
@@ -73,30 +74,30 @@ func TestTokenErrors(t *testing.T) {
 		mode            fs.FileMode
 		want            []string
 	}{
-		{"a good file", "'/t'", good, 0o640, nil},
-		{"a token where its file should be", "'" + secretToken + "'", good, 0o640, []string{
+		{"a valid file", "'/t'", good, 0o640, nil},
+		{"a token instead of a path", "'" + secretToken + "'", good, 0o640, []string{
 			"f:5: athena.token_file is not an absolute path: use the path of a file such as " +
 				`"/etc/backhand/tokens"; never put the token itself in the configuration file`,
 		}},
-		{"a list of them", "['/t']", good, 0o640, []string{"f:5: athena.token_file is a list: " +
+		{"a list of tokens", "['/t']", good, 0o640, []string{"f:5: athena.token_file is a list: " +
 			`use a string, such as "/etc/backhand/tokens"`}},
-		{"a file that is not there", "'/" + secretToken + "'", good, 0o640, []string{
+		{"a missing file", "'/" + secretToken + "'", good, 0o640, []string{
 			"f:5: athena.token_file cannot be read: no such file or directory: " +
 				"correct the path, or give the agent's user read access",
 		}},
-		{"a file that everybody can read", "'/t'", good, 0o644, []string{"f:5: athena.token_file: " +
+		{"a world-readable file", "'/t'", good, 0o644, []string{"f:5: athena.token_file: " +
 			"/t has mode 0644" + open}},
-		{"a file that the group can write, and that is wrong", "'/t'", "x", 0o660, []string{
+		{"a group-writable, invalid file", "'/t'", "x", 0o660, []string{
 			"f:5: athena.token_file: /t has mode 0660" + open, "/t:1: expected " + line,
 		}},
-		{"a file without tokens, which would open all", "'/t'", "# soon\n", 0o640, []string{
+		{"a file without tokens, which would allow everything", "'/t'", "# soon\n", 0o640, []string{
 			"f:5: athena.token_file: /t contains no token: add lines of the form " + line + ", or remove token_file to control access by address only",
 		}},
-		{"a file that is all too long", "'/t'", strings.Repeat("#", 64<<10+1), 0o640, []string{
+		{"a file that is too large", "'/t'", strings.Repeat("#", 64<<10+1), 0o640, []string{
 			"f:5: athena.token_file: /t is too large: the maximum is 65536 bytes",
 		}},
 		{
-			"all mistakes of a file", "'/t'", "a " + secretToken + "\n" + // no parts
+			"all errors in a file", "'/t'", "a " + secretToken + "\n" + // no endpoints
 				"a " + secretToken + " all please\n" +
 				"a/b " + secretToken + " all\n" +
 				secretToken + strings.Repeat("x", 20) + " a all\n" +
@@ -116,9 +117,9 @@ func TestTokenErrors(t *testing.T) {
 					"create a separate token, so that each client can be identified",
 			},
 		},
-		{"more than there may be", "'/t'", manyTokens(65), 0o640, []string{"/t:65: too many " +
+		{"too many tokens", "'/t'", manyTokens(65), 0o640, []string{"/t:65: too many " +
 			"tokens: the maximum is 64"}},
-		{"as many as there may be", "'/t'", manyTokens(64), 0o640, nil},
+		{"the maximum number of tokens", "'/t'", manyTokens(64), 0o640, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			text := tokenHead + "token_file = " + row.key
@@ -131,7 +132,7 @@ func TestTokenErrors(t *testing.T) {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 			if err != nil && strings.Contains(err.Error(), "s3cr3t") {
-				t.Errorf("a token is shown: %v", err)
+				t.Errorf("the error reveals a token: %v", err)
 			}
 		})
 	}
@@ -156,7 +157,7 @@ func TestTokensSuppressOpenAccessWarning(t *testing.T) {
 			}
 		}
 		if warned != want {
-			t.Errorf("%d warnings of everybody, want %d: %q", warned, want, c.Warnings)
+			t.Errorf("got %d warnings about open access, want %d: %q", warned, want, c.Warnings)
 		}
 	}
 }
@@ -165,17 +166,17 @@ func TestReadToken(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
 		mode       fs.FileMode
-		want       string // the token, or what the error has
+		want       string // the token, or part of the error
 		bad        bool
 	}{
 		{"a line", secretToken + "\n", 0o600, secretToken, false},
-		{"comments and blanks around it", "# of deploy\n\n  " + secretToken + "\r\n\n", 0o640, secretToken, false},
-		{"a credential of systemd, of the service's user", secretToken + "\n", 0o400, secretToken, false},
-		{"a credential of systemd, of root, that an access list opens to that user", secretToken, 0o440, secretToken, false},
+		{"surrounding comments and spaces", "# of deploy\n\n  " + secretToken + "\r\n\n", 0o640, secretToken, false},
+		{"a systemd credential owned by the service user", secretToken + "\n", 0o400, secretToken, false},
+		{"a systemd credential owned by root and readable through an ACL", secretToken, 0o440, secretToken, false},
 		{"nothing", "# soon\n", 0o600, "contains no token: add the token to send", true},
 		{"two", secretToken + "\nx" + secretToken, 0o600, ":2: more than one token", true},
 		{
-			"a line of the engine's file", "deploy " + secretToken + " update", 0o600,
+			"a line from the server's token file", "deploy " + secretToken + " update", 0o600,
 			":1: expected only the token, 16 to 256 printable", true,
 		},
 		{
@@ -198,7 +199,7 @@ func TestReadToken(t *testing.T) {
 		})
 	}
 	if _, err := ReadToken("/nowhere"); err == nil || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("of no file: %v", err)
+		t.Errorf("missing file: got %v, want fs.ErrNotExist", err)
 	}
 }
 
@@ -207,17 +208,17 @@ func TestEngineURL(t *testing.T) {
 		{"an address", "[athena]\nlisten = '10.58.4.1:4446'", "http://10.58.4.1:4446/athena"},
 		{"the first of several, and another path", "[athena]\nlisten = ['[fd00::1]:1', ':2']\npath = '/ath/'", "http://[fd00::1]:1/ath"},
 		{"all addresses", "[athena]\nlisten = ':4446'", "http://127.0.0.1:4446/athena"},
-		{"all of IPv4", "[athena]\nlisten = '0.0.0.0:4446'", "http://127.0.0.1:4446/athena"},
-		{"all of IPv6", "[athena]\nlisten = '[::]:4446'", "http://[::1]:4446/athena"},
+		{"all IPv4 addresses", "[athena]\nlisten = '0.0.0.0:4446'", "http://127.0.0.1:4446/athena"},
+		{"all IPv6 addresses", "[athena]\nlisten = '[::]:4446'", "http://[::1]:4446/athena"},
 		{
 			"a template", `[athena]
 listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address" }}:4446'`, "http://10.58.4.1:4446/athena",
 		},
-		{"a file with mistakes elsewhere", "[node]\nnonsense = 1\n[athena]\nlisten = ':1'", "http://127.0.0.1:1/athena"},
+		{"a file with unrelated errors", "[node]\nnonsense = 1\n[athena]\nlisten = ':1'", "http://127.0.0.1:1/athena"},
 		{"no [athena]", "cluster = 'web'", ""},
 		{"a list without addresses", "[athena]\nlisten = []", ""},
-		{"what is no address", "[athena]\nlisten = 'nonsense'", `error: f:2: athena.listen: "nonsense" is not an address`},
-		{"no TOML", "[athena", "error: f:1: invalid TOML"},
+		{"an invalid address", "[athena]\nlisten = 'nonsense'", `error: f:2: athena.listen: "nonsense" is not an address`},
+		{"invalid TOML", "[athena", "error: f:1: invalid TOML"},
 		{
 			"too deep", "x = " + strings.Repeat("[", 1000),
 			"error: f:1: invalid TOML: tables, lists or dotted names are nested more than 16",
@@ -234,11 +235,11 @@ listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address
 		})
 	}
 	if got, err := EngineURL("/nowhere/backhand.toml"); got != "" || err != nil {
-		t.Errorf("of no file: %q, %v", got, err)
+		t.Errorf("missing file: got %q, %v, want no URL and no error", got, err)
 	}
 }
 
-// FuzzTokens reads any text: what is taken can be used, and what is refused shows no word that may be a token.
+// FuzzTokens checks that accepted tokens are usable and that errors never reveal a possible token.
 func FuzzTokens(f *testing.F) {
 	for _, s := range []string{
 		"", "deploy " + secretToken + " update,status\n", "# x\n\nwatch " + secretToken + " all", "a b c", "a " + secretToken,
@@ -250,13 +251,13 @@ func FuzzTokens(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		one, oneErr := parseOneToken("f", []byte(text))
 		if oneErr == nil && !isToken(one) {
-			t.Errorf("%q is taken for a token", one)
+			t.Errorf("accepted the invalid token %q", one)
 		}
 		all, err := parseTokens("f", []byte(text))
 		for word := range strings.FieldsSeq(text) {
 			for _, e := range []error{err, oneErr} {
 				if e != nil && isToken(word) && strings.Contains(e.Error(), word) {
-					t.Errorf("%q is shown by %v", word, e)
+					t.Errorf("%q appears in the error %v", word, e)
 				}
 			}
 		}

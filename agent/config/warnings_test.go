@@ -61,7 +61,7 @@ accept = [
 			},
 		},
 		{
-			"a chain that sorts by gossip", head + `[[route]]
+			"a chain that sorts by gossiped metrics", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6',
@@ -80,7 +80,7 @@ chain = ['byAge 6', 'byRandom', 'byCPU']`,
 				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
 		{
-			"a window that is everybody's", head + `[[route]]
+			"a window before the shuffle", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byLogWindow', 'byRandom', 'byCost']`,
@@ -110,7 +110,7 @@ farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'addPrediction', 'orElse']`,
 			[]string{trust},
 		},
-		{"sorts by what nobody else knows", head + `[[route]]
+		{"sorting by local metrics", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byStat outstanding', 'byExpr (outstanding + 1) / slots', 'byTraffic']`, []string{trust}},
@@ -119,7 +119,7 @@ path = '/'
 farm = 'web'
 chain = ['removeSelf', 'auto']`, []string{trust}},
 		{
-			"a step behind auto, which is several", head + `[[route]]
+			"a step after auto, which expands to several steps", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['auto',
@@ -128,7 +128,7 @@ chain = ['auto',
 				`"byAge 2b" drops a member after one or two lost beats; use 3b or more`},
 		},
 		{
-			"a step behind off", head + `[[route]]
+			"a step after off", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['off', 'addSelf', 'addSession',
@@ -141,7 +141,7 @@ chain = ['off', 'addSelf', 'addSession',
 			},
 		},
 		{
-			"a step behind a window of three", `cluster = 'web'
+			"a step after a window of three", `cluster = 'web'
 [[farm]]
 name = 'x'
 member = [{ name = 'a', url = 'http://a' }, { name = 'b', url = 'http://b' }, { name = 'c', url = 'http://c' }]
@@ -152,7 +152,7 @@ chain = ['byRandom', 'byLogWindow', 'bySession', 'byBusyChildren']`,
 			[]string{`8: route.chain: "bySession" comes after "byLogWindow", ` +
 				"which leaves only one candidate: move it earlier or remove it"},
 		},
-		{"a step behind a window of four", `cluster = 'web'
+		{"a step after a window of four", `cluster = 'web'
 [[farm]]
 name = 'x'
 member = [{ name = 'a', url = 'http://a' }, { name = 'b', url = 'http://b' }, { name = 'c', url = 'http://c' }, { name = 'd', url = 'http://d' }]
@@ -160,11 +160,11 @@ member = [{ name = 'a', url = 'http://a' }, { name = 'b', url = 'http://b' }, { 
 path = '/'
 farm = 'x'
 chain = ['byRandom', 'byLogWindow', 'byBusyChildren']`, nil},
-		{"a step behind a window of who knows how many", head + `[[route]]
+		{"a step after a window of unknown size", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byRandom', 'byLogWindow', 'byTraffic']`, []string{trust}},
-		{"steps behind a session, which is not always one", head + `[[route]]
+		{"steps after a session step, which does not always match", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['bySession', 'auto']`, []string{trust}},
@@ -176,10 +176,10 @@ member = [{ name = 'a', url = 'http://a' }]
 path = '/'
 farm = 'x'
 chain = ['byRandom', 'byLogWindow', 'byBusyChildren']`, nil},
-		{"the default chain, which nobody wrote", head + `[[route]]
+		{"the implicit default chain", head + `[[route]]
 path = '/'
 farm = 'web'`, []string{trust}},
-		{"a chain that leaves it to chance", head + `[[route]]
+		{"a random chain", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['byAge 6', 'byRandom']`, []string{trust}},
@@ -214,7 +214,7 @@ chain = ['removeSelf', 'byRandom']`,
 			[]string{trust, "8: route.chain has no byAge, so dead nodes remain candidates; " +
 				`add "byAge 6b" as the first step or after removeSelf`},
 		},
-		{"a chain of physicals without byAge", head + `[[route]]
+		{"a chain of static servers without byAge", head + `[[route]]
 path = '/'
 farm = 'x'
 chain = ['byRandom']
@@ -225,10 +225,10 @@ member = [{ name = 'a', url = 'http://a' }]`, []string{trust}},
 path = '/'
 farm = 'web'
 chain = ['off']`, []string{trust}},
-		{"a capacity of four requests a CPU", serve + `origin = 'http://127.0.0.1:8080'
+		{"a capacity of four requests per CPU", serve + `origin = 'http://127.0.0.1:8080'
 capacity = 16`, nil},
 		{
-			"a capacity that is a limit of processes", serve + `workers = 150
+			"a capacity that looks like a process limit", serve + `workers = 150
 origin = 'http://localhost:8080'
 capacity = 150`,
 			[]string{
@@ -239,14 +239,14 @@ capacity = 150`,
 					"unless the origin mostly waits for other services",
 			},
 		},
-		{"a capacity of an origin on another host", serve + `origin = 'http://10.58.4.9:8080'
+		{"the capacity of an origin on another host", serve + `origin = 'http://10.58.4.9:8080'
 capacity = 150`, nil},
 		{"workers without a capacity", serve + `origin = 'http://localhost:8080'
 workers = 150`, nil},
-		{"a node that nobody reaches", head + `[[listen]]
+		{"an unreachable node", head + `[[listen]]
 address = '10.58.4.1:8080'`, []string{"2: node.address 10.58.4.1:80 has no [[listen]], " +
 			`so requests from peers would fail: add [[listen]] address = ":80"`, trust}},
-		{"a node that is reached", head + `[[listen]]
+		{"a reachable node", head + `[[listen]]
 address = '0.0.0.0:80'`, []string{trust}},
 		{
 			"a route below the status page", `cluster = 'web'
@@ -265,7 +265,7 @@ address = '10.58.4.1:80'`,
 				"requests: change one of them"},
 		},
 		{
-			"a farm that nobody can serve", `cluster = 'web'
+			"a farm that no node can serve", `cluster = 'web'
 [[route]]
 path = '/'
 farm = 'a'`,
@@ -286,7 +286,7 @@ farm = 'a'`,
 	}
 }
 
-// How busy the cluster is, a running agent knows.
+// A running agent knows how busy the cluster is, so it does not need this warning at startup.
 func TestHerdWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"
@@ -299,11 +299,11 @@ chain = ["byAge 6", "byLoad"]
 [[listen]]
 address = "127.0.0.1:80"`, host(), ForRun())
 	if len(c.Warnings) > 0 {
-		t.Errorf("warnings are %q", c.Warnings)
+		t.Errorf("unexpected warnings: %q", c.Warnings)
 	}
 }
 
-// What is right on many a host is not said at each start.
+// Such a capacity is correct on many hosts, so the agent does not warn about it at every start.
 func TestCapacityWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"
@@ -314,7 +314,7 @@ capacity = 1000
 [[listen]]
 address = "127.0.0.1:80"`, host(), ForRun())
 	if len(c.Warnings) > 0 {
-		t.Errorf("warnings are %q", c.Warnings)
+		t.Errorf("unexpected warnings: %q", c.Warnings)
 	}
 }
 
@@ -325,7 +325,7 @@ func TestStateDirFallback(t *testing.T) {
 [node]
 `, env)
 	if c.Node.StateDir != "" || len(c.Warnings) != 1 || !strings.HasPrefix(c.Warnings[0], "f:2: no state_dir: nowhere: ") {
-		t.Errorf("node is %+v, the warnings are %q", c.Node, c.Warnings)
+		t.Errorf("got node %+v and warnings %q, want no state_dir and one warning about it", c.Node, c.Warnings)
 	}
 }
 
@@ -339,7 +339,7 @@ accept = ['{{ GetAllInterfaces | exclude "name" "lo" | join "string" " " }}', '{
 `
 	c := good(t, text, env)
 	if !c.Node.TLS || c.Node.Address.String() != "10.58.4.1:443" {
-		t.Errorf("node is %+v", c.Node)
+		t.Errorf("got node %+v, want TLS on 10.58.4.1:443", c.Node)
 	}
 	var accept []string
 	for _, a := range c.Gossip.Accept {
@@ -352,6 +352,6 @@ accept = ['{{ GetAllInterfaces | exclude "name" "lo" | join "string" " " }}', '{
 	c = good(t, `cluster = 'web'
 node.address = '[{{ GetAllInterfaces | include "type" "IPv6" | attr "address" }}]:80'`, env)
 	if c.Node.Address.String() != "[fd00::1]:80" {
-		t.Errorf("node.address is %v", c.Node.Address)
+		t.Errorf("node.address = %v, want [fd00::1]:80", c.Node.Address)
 	}
 }

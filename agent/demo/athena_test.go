@@ -15,7 +15,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// running is a demo that sends no requests of its own, until the test ends.
+// running starts a demo that generates no traffic and runs until the test ends.
 func running(t *testing.T) *cluster {
 	c := &cluster{opt: Options{Out: io.Discard, Log: slog.New(slog.DiscardHandler), Version: "test"}, dir: t.TempDir()}
 	t.Cleanup(c.stopOrigins)
@@ -34,7 +34,7 @@ func running(t *testing.T) *cluster {
 	return c
 }
 
-// fetch returns the body of a page, which must be there.
+// fetch returns the body of a page, which must exist.
 func fetch(url string) (string, error) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := client.Get(url)
@@ -49,7 +49,8 @@ func fetch(url string) (string, error) {
 	return string(body), err
 }
 
-// chosen returns who serves ten requests, and whom the last agent names ten times to those who ask, sorted by who it is.
+// chosen returns the sorted names of the servers that handle ten requests, and of those that the
+// last agent returns for ten queries.
 func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	servers, asked = map[string]int{}, map[string]int{}
 	balance := c.athenaURL(len(demoNodes)-1) + "/balance?" + reportsFarm
@@ -60,7 +61,7 @@ func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 		}
 		who, what, _ := strings.Cut(body, " ")
 		if !strings.HasPrefix(what, "served /app/today for 127.0.0.1") {
-			return nil, nil, fmt.Errorf("the page says %q", body)
+			return nil, nil, fmt.Errorf("unexpected page %q", body)
 		}
 		servers[who]++
 		if body, err = fetch(balance); err != nil {
@@ -75,17 +76,17 @@ func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	return servers, asked, nil
 }
 
-// goesTo waits until requests and programs are sent to these servers alone, and to all of them.
+// goesTo waits until requests and queries go to exactly these servers.
 func (c *cluster) goesTo(t *testing.T, want ...string) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
 		servers, asked, err := c.chosen()
 		if err == nil && (len(servers) != len(want) || len(asked) != len(want)) {
-			err = fmt.Errorf("served by %v, programs are told %v; want %v", servers, asked, want)
+			err = fmt.Errorf("served by %v, queries returned %v; want %v", servers, asked, want)
 		}
 		for _, name := range want {
 			if err == nil && (servers[name] == 0 || asked[name] == 0) {
-				err = fmt.Errorf("served by %v, programs are told %v; want %v", servers, asked, want)
+				err = fmt.Errorf("served by %v, queries returned %v; want %v", servers, asked, want)
 			}
 		}
 		return err
@@ -113,11 +114,11 @@ func TestDemoFollowsPushedStatisticsAndStates(t *testing.T) {
 	c.goesTo(t, "app01")
 }
 
-// Between two pushes all are the same to who asks but for what was given away.
+// Between two pushes, the members differ only in their outstanding assignments.
 func TestDemoSpreadsABurstOfQueries(t *testing.T) {
 	c := running(t)
 	c.goesTo(t, "app01", "app02")
-	// Until this agent, too, has heard of both that they have no jobs.
+	// Wait until this agent also knows that neither server has jobs.
 	lab.Eventually(t, 20*time.Second, func() error {
 		asked := map[string]int{}
 		for range 20 {
@@ -128,7 +129,7 @@ func TestDemoSpreadsABurstOfQueries(t *testing.T) {
 			asked[strings.TrimSpace(body)]++
 		}
 		if asked["app01"] < 9 || asked["app02"] < 9 {
-			return fmt.Errorf("of twenty programs that ask at once they are told %v", asked)
+			return fmt.Errorf("20 concurrent queries returned %v, want at least 9 for each server", asked)
 		}
 		return nil
 	})
@@ -151,10 +152,10 @@ func TestDemoReportsPushFailureOnce(t *testing.T) {
 	c := &cluster{opt: Options{Out: &out}}
 	c.pushStats(ctx, &fakeOrigin{name: "app01", inFlight: 3, updatedAt: time.Now()}, engine.URL)
 	if len(asked) != 4 || !strings.HasPrefix(asked[0], "/update/phys?h=app01,jobs=3,load1=0.") {
-		t.Errorf("it has pushed %q", asked)
+		t.Errorf("unexpected pushes: %q", asked)
 	}
 	want := "app01 pushing its load to " + engine.URL + ": "
 	if want = want + "error: not you\n" + want + "working again\n"; out.String() != want {
-		t.Errorf("it says %q, want %q", &out, want)
+		t.Errorf("got %q, want %q", &out, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// untilServed stops the demo once it has said who serves.
+// untilServed stops the demo once it has printed which servers handled requests.
 type untilServed struct {
 	bytes.Buffer
 	stop func()
@@ -23,7 +23,7 @@ func (u *untilServed) Write(p []byte) (int, error) {
 	return u.Buffer.Write(p)
 }
 
-// The demo as a newcomer starts it, only shorter: real sockets on loopback, real multicast on lo.
+// TestDemo runs a shortened demo as a new user would, with real sockets and multicast on loopback.
 func TestDemo(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -39,7 +39,7 @@ func TestDemo(t *testing.T) {
 		`total: \d+ requests served by [567] members, 0 failed`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("nothing like %q in:\n%s", want, &out)
+			t.Errorf("no match for %q in:\n%s", want, &out)
 		}
 	}
 }
@@ -51,13 +51,14 @@ func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
 		bad      bool
 	}{
 		{[]string{"www1", "www2"}, minRequests, true},
-		{nil, 0, false}, // stopped at once: nothing can be said
+		{nil, 0, false}, // stopped at once, so inconclusive
 		{[]string{"www1", "www2"}, minRequests - 1, false},
 		{[]string{"www1", "www2", "www3"}, minRequests, false},
-		{nil, minRequests, true},                                        // all failed
-		{[]string{"www1", "www2", "app01", "app02"}, minRequests, true}, // who runs no agent is no node
+		{nil, minRequests, true}, // all failed
+		// a server without an agent is not a node
+		{[]string{"www1", "www2", "app01", "app02"}, minRequests, true},
 		{[]string{"www1", "www2", "www3", "app02"}, 4 * minRequests, true},
-		{[]string{"www1", "www2", "www3", "app02"}, 4*minRequests - 4, false}, // it may be chance
+		{[]string{"www1", "www2", "www3", "app02"}, 4*minRequests - 4, false}, // may be chance
 		{[]string{"www1", "www2", "www3", "app01", "app02"}, 9 * minRequests, false},
 	} {
 		var out bytes.Buffer
@@ -89,7 +90,7 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 	toy.crash()
 	toy.addr = nodeIP(2) + ":" + first
 	if err := toy.start(); err != nil {
-		t.Skipf("somebody else took port %s meanwhile: %v", first, err)
+		t.Skipf("another process took port %s meanwhile: %v", first, err)
 	}
 	defer toy.crash()
 	second, err := c.pickPort(firstPort)
@@ -97,9 +98,9 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	if second == first {
-		t.Errorf("port %s is taken and chosen", first)
+		t.Errorf("the demo chose port %s, which is in use", first)
 	}
 	if !strings.Contains(out.String(), "is in use; using port "+second) {
-		t.Errorf("it does not say so: %q", &out)
+		t.Errorf("the output does not mention the new port: %q", &out)
 	}
 }

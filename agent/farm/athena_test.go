@@ -12,9 +12,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// The tests of this file are the store's part of what mod_athena's documentation says, see mod_athena.md, section 11.
+// These tests cover the store's part of mod_athena's documented behavior. See mod_athena.md,
+// section 11.
 
-// snapshotOf returns a snapshot with all that the layout lists.
+// snapshotOf returns a snapshot with all farms and members of the layout.
 func snapshotOf(s *Store, l Layout, now time.Time) *node.Snapshot {
 	var all []node.Physical
 	for _, f := range l.Farms {
@@ -27,7 +28,7 @@ func snapshotOf(s *Store, l Layout, now time.Time) *node.Snapshot {
 	return node.NewSnapshot(node.Parts{Taken: now, Physicals: all, Farms: s.Farms(now), Live: node.NewLiveSet()})
 }
 
-// candidates returns the members of a farm that may be chosen.
+// candidates returns the eligible members of a farm.
 func candidates(s *Store, l Layout, farm string, now time.Time) string {
 	var names []string
 	for _, m := range snapshotOf(s, l, now).Farm(farm).Candidates {
@@ -36,7 +37,6 @@ func candidates(s *Store, l Layout, farm string, now time.Time) string {
 	return strings.Join(names, " ")
 }
 
-// Check 9: a physical that is off, or down, or out is never chosen.
 func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 	l := twoFarms()
 	for mask := range 8 {
@@ -57,14 +57,15 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 			}
 			s.must(t, now, say("physical app01 on, up"), push("app01"))
 			if got := candidates(s, l, "reports", now); got != "app01 app02" {
-				t.Errorf("candidates %q once it is on, up and in", got)
+				t.Errorf("got candidates %q once it is on, up and in, want app01 app02", got)
 			}
 		})
 	}
 }
 
-// That a physical drains is no state of mod_athena's, and follows the same rules: it is never a candidate, others come to know,
-// it is kept while it is in, and it ends when somebody says on or off.
+// mod_athena has no drain state, but it follows the same rules as the others. A draining server is
+// never a candidate, other agents learn of the state, the server keeps its sessions while it is in,
+// and setting on or off ends the state.
 func TestDrainingPhysical(t *testing.T) {
 	l := twoFarms()
 	a, b := newStore(t, 1, l), newStore(t, 2, l)
@@ -72,35 +73,35 @@ func TestDrainingPhysical(t *testing.T) {
 	now := exchange(t, start, 50*time.Millisecond, a, b)
 	for i, s := range []*Store{a, b} {
 		if got := s.stands("reports", "app01", now); got != "drain up in: update" {
-			t.Errorf("agent %d says %q", i+1, got)
+			t.Errorf("agent %d: got %q, want drain up in: update", i+1, got)
 		}
 		f := snapshotOf(s, l, now).Farm("reports")
 		if got := candidates(s, l, "reports", now); got != "app02" || len(f.Draining) != 1 || f.Draining[0].Name != "app01" {
-			t.Errorf("agent %d has candidates %q, and %d that drain", i+1, got, len(f.Draining))
+			t.Errorf("agent %d: got candidates %q and %d draining, want app02 and 1", i+1, got, len(f.Draining))
 		}
 	}
 	since := a.filled("reports", "app01", now).Standing.Since
 	b.must(t, now.Add(time.Second), say("physical app01 down: fire"))
 	now = exchange(t, now.Add(time.Second), 50*time.Millisecond, a, b)
 	if p := a.filled("reports", "app01", now); words(p.Standing) != "drain down in: update" || !p.Standing.Since.Equal(since) {
-		t.Errorf("that is down, too: %s, since %v", words(p.Standing), p.Standing.Since)
+		t.Errorf("draining and down: got %s since %v", words(p.Standing), p.Standing.Since)
 	}
 	if f := snapshotOf(a, l, now).Farm("reports"); len(f.Draining) > 0 {
-		t.Error("one that is down keeps its sessions")
+		t.Error("a member that is down keeps its sessions")
 	}
 	if got := a.stands("reports", "app01", start.Add(time.Hour)); got != "drain down out: update" {
-		t.Errorf("after an hour: %s", got)
+		t.Errorf("after an hour: got %s, want drain down out: update", got)
 	}
 	for said, want := range map[string]string{"on, up": "on up in", "off, up: x": "off up in: x"} {
 		s := newStore(t, 1, l)
 		s.must(t, start, say("physical app01 drain: update"), say("physical app01 "+said))
 		if got := s.stands("reports", "app01", start); got != want {
-			t.Errorf("told %q it is %q", said, got)
+			t.Errorf("after update %q: unexpected state %q", said, got)
 		}
 	}
 }
 
-// Two agents were told of one physical at the same moment, under one version: all agree on which counts.
+// If two agents get updates with the same version for one server, all agents agree on the winner.
 func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 	v := version{7, id(1)}
 	on, drain, off := state{version: v}, state{drain: true, version: v}, state{disabled: true, version: v}
@@ -108,12 +109,12 @@ func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 		newer, than *state
 	}{{&drain, &on}, {&off, &drain}, {&off, &on}} {
 		if !row.newer.newerThan(row.than) || row.than.newerThan(row.newer) {
-			t.Errorf("%s is not newer than %s, or is so both ways", row.newer.stateName(onOff), row.than.stateName(onOff))
+			t.Errorf("%s must be newer than %s, and not the reverse", row.newer.stateName(onOff), row.than.stateName(onOff))
 		}
 	}
 }
 
-// Check 10: in/out changes with no operator action when updates stop; on/off and up/down never do.
+// In/out changes automatically when updates stop. On/off and up/down never do.
 func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.must(t, start, push("app01", "load", 1.0), say("physical app02 off, down: disk"), push("app02"))
@@ -135,11 +136,11 @@ func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	now := start.Add(1000 * time.Hour)
 	s.must(t, now, push("app01"), push("app02", "load", 1.0))
 	if a, b := s.stands("reports", "app01", now), s.stands("reports", "app02", now); a != "on up in" || b != "off down in: disk" {
-		t.Errorf("with updates again: %s and %s", a, b)
+		t.Errorf("after updates resumed: got %s and %s, want both in and their other states unchanged", a, b)
 	}
 }
 
-// Check 13: off and down can be redirected differently, of a farm and of a physical.
+// Both farms and static servers can have separate fallbacks for off and down.
 func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	maintenance := &url.URL{Scheme: "https", Host: "maintenance.example.org"}
 	sorry := &url.URL{Scheme: "https", Host: "sorry.example.org"}
@@ -158,13 +159,13 @@ func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 			"farm": chosen(f.Standing, f.Forwards), "physical": chosen(p.Standing, p.Forwards),
 		} {
 			if got.URL != want {
-				t.Errorf("a %s that is %s leads to %v, want %v", what, state, got.URL, want)
+				t.Errorf("a %s that is %s falls back to %v, want %v", what, state, got.URL, want)
 			}
 		}
 	}
 }
 
-// chosen is how forwards are meant: off goes before down.
+// chosen selects a fallback as intended: off takes precedence over down.
 func chosen(s node.Standing, f node.Forwards) node.Forward {
 	if s.Off {
 		return f.Off
@@ -172,10 +173,10 @@ func chosen(s node.Standing, f node.Forwards) node.Forward {
 	return f.Down
 }
 
-// Check 14: state is the same wherever one asks: here, at each agent whose file lists the physical.
+// The state is the same on every agent whose configuration lists the static server.
 func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 	l := twoFarms()
-	other := Layout{Farms: []FarmEntry{ // its file is not the same: it has one farm less, and one more
+	other := Layout{Farms: []FarmEntry{ // this configuration lacks one farm and adds another
 		{Name: "reports", ExpectUpdate: 10 * time.Second, Members: []MemberEntry{{Name: "app01"}, {Name: "app02"}}},
 		{Name: "mail", Members: []MemberEntry{{Name: "app01"}, {Name: "mx1"}}},
 	}}
@@ -186,23 +187,23 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 	for i, s := range []*Store{a, b} {
 		for name, want := range map[string]string{"app01": "off up in: disk / sessions=12", "app02": "on up in / load=0.5"} {
 			if got := s.stands("reports", name, now) + " / " + s.has(name, now); got != want {
-				t.Errorf("agent %d says of %s: %s, want %s", i+1, name, got, want)
+				t.Errorf("agent %d: %s is %s, want %s", i+1, name, got, want)
 			}
 		}
 		if got := s.Farms(now)[0].Standing; !got.Down || got.Why != "network" {
-			t.Errorf("agent %d says of the farm: %+v", i+1, got)
+			t.Errorf("agent %d: the farm is %+v, want down because of the network", i+1, got)
 		}
 	}
 	if a.Farms(now)[1].Standing.Down || b.Farms(now)[1].Standing.Off || b.stands("mail", "app01", now) != "off up in: disk" {
-		t.Error("what is not in a file was taken, or what is was not")
+		t.Error("an agent applied a state that it has no configuration for, or ignored one that it has")
 	}
 	if diff := cmp.Diff(a.filled("reports", "app01", now), b.filled("reports", "app01", now)); diff != "" {
 		t.Errorf("-one +other\n%s", diff)
 	}
 }
 
-// Check 19, the part of those who apply: a second engine that is fed with what the first one says, ages included, stands
-// as that does, and judges in/out itself.
+// This is the receiving side of mirroring. A target that gets the source's data, including ages,
+// reaches the same state and computes in/out itself.
 func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	l := twoFarms()
 	first := newStore(t, 1, l)
@@ -210,7 +211,8 @@ func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	first.must(t, start.Add(8*time.Second), push("app02", "load", 0.25, "sessions", 3.0))
 	now := start.Add(9 * time.Second)
 
-	second := newStoreOf(t, Config{Self: id(2), Layout: l, Start: now.Add(-time.Hour)}) // where all have long been out
+	// All its members have long been out.
+	second := newStoreOf(t, Config{Self: id(2), Layout: l, Start: now.Add(-time.Hour)})
 	var updates []node.Update
 	for _, name := range []string{"app01", "app02"} {
 		p := first.filled("reports", name, now)

@@ -7,7 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// thousand returns a store with a thousand physicals, each with four statistics, and these as the snapshot wants them.
+// thousand returns a store of 1,000 static servers with four statistics each, and the same servers
+// in snapshot form.
 func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	b.Helper()
 	l := manyPhysicals(1000)
@@ -23,8 +24,8 @@ func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	return s, all, updates
 }
 
-// BenchmarkThousandUpdates is a second of a farm in which each of a thousand physicals pushes once, by itself: what they say
-// is taken, filled in ten times, and told.
+// BenchmarkThousandUpdates measures one second of a farm in which each of 1,000 static servers
+// pushes one update. The store applies the updates, fills ten snapshots and produces the notes.
 func BenchmarkThousandUpdates(b *testing.B) {
 	s, all, updates := thousand(b)
 	now, notes, bytes := start, 0, 0
@@ -51,7 +52,7 @@ func BenchmarkThousandUpdates(b *testing.B) {
 	b.ReportMetric(float64(bytes)/float64(max(notes, 1)), "bytes/note")
 }
 
-// BenchmarkUpdate is one of these updates.
+// BenchmarkUpdate measures one of these updates.
 func BenchmarkUpdate(b *testing.B) {
 	s, _, updates := thousand(b)
 	now := start
@@ -64,7 +65,7 @@ func BenchmarkUpdate(b *testing.B) {
 	}
 }
 
-// BenchmarkFill is what a merge costs, of a thousand physicals of which nothing was said since.
+// BenchmarkFill measures filling a snapshot with 1,000 unchanged static servers.
 func BenchmarkFill(b *testing.B) {
 	s, all, _ := thousand(b)
 	s.Fill(all, start)
@@ -74,7 +75,7 @@ func BenchmarkFill(b *testing.B) {
 	}
 }
 
-// BenchmarkFillAfterAll is the same if each of them has pushed since.
+// BenchmarkFillAfterAll is like BenchmarkFill, but every server has pushed an update.
 func BenchmarkFillAfterAll(b *testing.B) {
 	s, all, updates := thousand(b)
 	now := start
@@ -88,7 +89,7 @@ func BenchmarkFillAfterAll(b *testing.B) {
 	}
 }
 
-// BenchmarkHear is one note that is full of statistics.
+// BenchmarkHear measures receiving one note that is full of statistics.
 func BenchmarkHear(b *testing.B) {
 	s, _, updates := thousand(b)
 	from := newStore(b, 2, manyPhysicals(1000))
@@ -104,8 +105,8 @@ func BenchmarkHear(b *testing.B) {
 	}
 }
 
-// BenchmarkNotes is what it costs to ask, twenty-five times a second, with a thousand states and as many physicals with
-// statistics to be repeated.
+// BenchmarkNotes measures polling for notes 25 times per second, with 1,000 states and the
+// statistics of 1,000 static servers to repeat.
 func BenchmarkNotes(b *testing.B) {
 	s, all, _ := thousand(b)
 	for i := range all {

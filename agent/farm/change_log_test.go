@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// logged is a store, and what it logs without times.
+// logged returns a store and its log, without timestamps.
 func logged(t *testing.T, self uint64, l Layout) (*Store, *bytes.Buffer) {
 	t.Helper()
 	out := new(bytes.Buffer)
@@ -41,7 +41,7 @@ func TestChangesAreLoggedOnce(t *testing.T) {
 		do   func()
 		want string
 	}{
-		{"nothing, at the start", func() { fill(s, now) }, ""},
+		{"nothing at startup", func() { fill(s, now) }, ""},
 		{
 			"a state", func() { s.must(t, now, say("physical app01 off: disk")) },
 			`level=INFO msg="state changed" physical=app01 from=on to=off by=10.58.4.9 why=disk`,
@@ -52,55 +52,55 @@ func TestChangesAreLoggedOnce(t *testing.T) {
 			`level=INFO msg="state changed" physical=app01 from=off to=off by=10.58.4.9 why=fan`,
 		},
 		{
-			"back, and why", func() { s.must(t, now, say("physical app01 on: repaired")) },
+			"back on, with a reason", func() { s.must(t, now, say("physical app01 on: repaired")) },
 			`level=INFO msg="state changed" physical=app01 from=off to=on by=10.58.4.9 why=repaired`,
 		},
 		{
-			"that it drains", func() { s.must(t, now, say("physical app01 drain: update")) },
+			"draining", func() { s.must(t, now, say("physical app01 drain: update")) },
 			`level=INFO msg="state changed" physical=app01 from=on to=drain by=10.58.4.9 why=update`,
 		},
-		{"that it drains still", func() { s.must(t, now, say("physical app01 drain: update")) }, ""},
+		{"still draining", func() { s.must(t, now, say("physical app01 drain: update")) }, ""},
 		{
-			"that it is off then", func() { s.must(t, now, say("physical app01 off: update")) },
+			"off after draining", func() { s.must(t, now, say("physical app01 off: update")) },
 			`level=INFO msg="state changed" physical=app01 from=drain to=off by=10.58.4.9 why=update`,
 		},
 		{
-			"that it is on again", func() { s.must(t, now, say("physical app01 on")) },
+			"on again", func() { s.must(t, now, say("physical app01 on")) },
 			`level=INFO msg="state changed" physical=app01 from=off to=on by=10.58.4.9 why=""`,
 		},
-		{"what already is", func() { s.must(t, now, say("physical app01 on")) }, ""},
-		{"what nobody doubted", func() { s.must(t, now, say("physical app02 on, up")) }, ""},
-		{"two of a farm, by somebody who forges lines", func() {
+		{"an unchanged state", func() { s.must(t, now, say("physical app01 on")) }, ""},
+		{"a default state", func() { s.must(t, now, say("physical app02 on, up")) }, ""},
+		{"two farm states from an author who forges log lines", func() {
 			_ = s.Update(now, "x\nlevel=INFO msg=forged", []node.Update{say("farm jobs off, down: a\nb")})
 		}, `level=INFO msg="state changed" farm=jobs from=on to=off by="x level=INFO msg=forged" why="a b"` + "\n" +
 			`level=INFO msg="state changed" farm=jobs from=up to=down by="x level=INFO msg=forged" why="a b"`},
 		{"statistics", func() { s.must(t, now, push("app02", "load", 1.0)) }, ""},
-		{"what is heard", func() {
+		{"a state from another agent", func() {
 			other.must(t, now.Add(time.Second), say("physical app02 down: swapping"))
 			exchange(t, now.Add(time.Second), 20*time.Second, s, other)
 		}, `level=INFO msg="state changed" physical=app02 from=up to=down by=10.58.4.9 why=swapping heard_from=00000000`},
-		{"what another engine tells, whoever is said to have said it", func() {
+		{"a mirrored state, regardless of its claimed author", func() {
 			third.must(t, now.Add(2*time.Second), say("physical app02 up"))
 			third.must(t, now.Add(3*time.Second), say("physical app02 down: on fire"))
 			third.mirrorTo(t, s, now.Add(3*time.Second))
 		}, `level=INFO msg="state changed" physical=app02 from=down to=down by=10.58.4.9 why="on fire" mirrored_by=10.58.4.2`},
 		{
-			"a check", func() { s.Check("jobs", "app01", errors.New("refused"), now) },
+			"a failed health check", func() { s.Check("jobs", "app01", errors.New("refused"), now) },
 			`level=INFO msg="state changed" physical=app01 farm=jobs from=up to=down by=check why=refused`,
 		},
-		{"a check with another reason", func() { s.Check("jobs", "app01", errors.New("time-out"), now) }, ""},
+		{"a failed health check with another reason", func() { s.Check("jobs", "app01", errors.New("time-out"), now) }, ""},
 		{
-			"a check that is well", func() { s.Check("jobs", "app01", nil, now) },
+			"a passed health check", func() { s.Check("jobs", "app01", nil, now) },
 			`level=INFO msg="state changed" physical=app01 farm=jobs from=down to=up by=check why=""`,
 		},
 		{
-			"one that goes out, and its farm where nothing is expected", func() { fill(s, now.Add(15*time.Second)) },
+			"a member goes out, except in a farm that expects no statistics", func() { fill(s, now.Add(15*time.Second)) },
 			`level=INFO msg="states changed" physicals=1 among_them=reports/app01 from=in to=out by=expect_update ` +
 				`why="no statistics received within expect_update"`,
 		},
-		{"as long as it is out", func() { fill(s, now.Add(16*time.Second)) }, ""},
+		{"while it stays out", func() { fill(s, now.Add(16*time.Second)) }, ""},
 		{
-			"one that is in again", func() { s.must(t, now.Add(17*time.Second), push("app01")); fill(s, now.Add(17*time.Second)) },
+			"the member is in again", func() { s.must(t, now.Add(17*time.Second), push("app01")); fill(s, now.Add(17*time.Second)) },
 			`level=INFO msg="states changed" physicals=1 among_them=reports/app01 from=out to=in by=expect_update ` +
 				`why="statistics received"`,
 		},
@@ -127,7 +127,7 @@ func TestManyExpiredPhysicalsLogOneLine(t *testing.T) {
 	}
 }
 
-// Whoever may say things shall not fill the disk by saying them.
+// A client that may send updates must not be able to fill the disk with log lines.
 func TestChangeLogIsRateLimited(t *testing.T) {
 	s, out := logged(t, 1, twoFarms())
 	now := start
@@ -141,7 +141,7 @@ func TestChangeLogIsRateLimited(t *testing.T) {
 	out.Reset()
 	s.must(t, start.Add(logLimitWindow+time.Second), say("physical app01 on"))
 	if got := out.String(); !strings.Contains(got, "to=on") || !strings.Contains(got, "other_changes=4000") {
-		t.Errorf("the next line does not say how many it stands for: %q", got)
+		t.Errorf("the next line lacks the number of suppressed changes: %q", got)
 	}
 }
 

@@ -11,13 +11,13 @@ import (
 	"backhand/gossip/node"
 )
 
-// world is three agents with clocks of their own, and notes on their way between them.
+// world simulates three agents with separate clocks, and the notes in transit between them.
 type world struct {
 	stores []*Store
-	clocks []time.Duration // by which they are wrong
+	clocks []time.Duration // each agent's clock offset
 	now    time.Time
 	way    []letter
-	newest map[key]state // of all that was ever said
+	newest map[key]state // the newest of all updates so far
 }
 
 type letter struct {
@@ -42,12 +42,12 @@ func newWorld(rt *rapid.T, t *testing.T) *world {
 
 func (w *world) clock(i int) time.Time { return w.now.Add(w.clocks[i]) }
 
-// pass lets time go on.
+// pass advances the time.
 func (w *world) pass(rt *rapid.T) {
 	w.now = w.now.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "ms")) * time.Millisecond)
 }
 
-// say has somebody say something to one of them.
+// say applies an update to one agent.
 func (w *world) say(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	u := node.Update{Name: "app01", Why: rapid.SampledFrom([]string{"", "a", "b"}).Draw(rt, "why")}
@@ -71,7 +71,7 @@ func (w *world) say(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// tell puts what one of them has to say on its way, to each of the others or, if it is lost, to some.
+// tell sends one agent's notes to the others, and may lose some.
 func (w *world) tell(rt *rapid.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	notes, _ := w.stores[i].Notes(w.clock(i))
@@ -84,7 +84,7 @@ func (w *world) tell(rt *rapid.T) {
 	}
 }
 
-// arrive has one that is on its way arrive, in any order, and perhaps once more later.
+// arrive delivers a random note in transit, and may leave a duplicate for later.
 func (w *world) arrive(rt *rapid.T, t *testing.T) {
 	if len(w.way) == 0 {
 		return
@@ -99,7 +99,7 @@ func (w *world) arrive(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// restart starts one of them anew, with what it has kept.
+// restart restarts one agent from its saved state.
 func (w *world) restart(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	f := w.stores[i].snapshotStates()
@@ -113,8 +113,8 @@ func (w *world) restart(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// Whatever is lost, doubled or late, whatever clocks say, and whoever is started anew: once they hear each other, all know
-// the newest of all that was ever said.
+// Despite lost, duplicated and delayed notes, clock skew and restarts, all agents learn the newest
+// updates once they can communicate.
 func TestAgentsConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(rt, t)
@@ -135,7 +135,7 @@ func TestAgentsConverge(t *testing.T) {
 	})
 }
 
-// neverAhead: nobody knows anything newer than what was said.
+// neverAhead checks that no agent has a state newer than the newest update.
 func (w *world) neverAhead(rt *rapid.T) {
 	for i, s := range w.stores {
 		for k, newest := range w.newest {
@@ -146,7 +146,7 @@ func (w *world) neverAhead(rt *rapid.T) {
 	}
 }
 
-// settle lets them hear each other for as long as a turn of repeats takes.
+// settle lets the agents communicate for one repeat cycle.
 func (w *world) settle(t *testing.T) {
 	for end := w.now.Add(10 * time.Second); w.now.Before(end); w.now = w.now.Add(minSendInterval) {
 		for i, from := range w.stores {
@@ -183,7 +183,7 @@ func (w *world) text(of func(key) state) (text string) {
 	return text
 }
 
-// Two sayings may carry one version, if somebody makes them up: even then all agree.
+// Forged states can have equal versions. All agents must still agree on their order.
 func TestStatesWithEqualVersionsAreOrdered(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		draw := func(label string) state {
@@ -195,10 +195,10 @@ func TestStatesWithEqualVersionsAreOrdered(t *testing.T) {
 		}
 		a, b, c := draw("a"), draw("b"), draw("c")
 		if a != b && a.newerThan(&b) == b.newerThan(&a) {
-			rt.Fatalf("neither or both are the newer: %+v, %+v", a, b)
+			rt.Fatalf("neither or both are newer: %+v, %+v", a, b)
 		}
 		if a.newerThan(&b) && b.newerThan(&c) && !a.newerThan(&c) {
-			rt.Fatalf("%+v, %+v, %+v have no order", a, b, c)
+			rt.Fatalf("the order is not transitive: %+v, %+v, %+v", a, b, c)
 		}
 	})
 }

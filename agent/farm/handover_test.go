@@ -25,17 +25,17 @@ func TestHandoverPreservesState(t *testing.T) {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
 	}
-	is("what was said", next.stands("reports", "app01", now), "drain up in: disks")
-	is("what was pushed", next.has("app01", now), "load=0.5")
-	is("who fails its check, and has never pushed", next.stands("reports", "app02", now), "on down out: refused")
-	is("in a farm that is checked no more", next.stands("jobs", "app01", now), "drain up in: disks")
+	is("state", next.stands("reports", "app01", now), "drain up in: disks")
+	is("statistics", next.has("app01", now), "load=0.5")
+	is("a member that fails its check and has never pushed", next.stands("reports", "app02", now), "on down out: refused")
+	is("a farm that is no longer checked", next.stands("jobs", "app01", now), "drain up in: disks")
 
 	now = now.Add(time.Second)
 	next.must(t, now, say("physical app01 on"), push("app01", "load", 0.7))
 	if err := next.TakeOver(text, nil, now); err != nil {
 		t.Fatal(err)
 	}
-	is("what is newer stays", next.stands("reports", "app01", now)+" "+next.has("app01", now), "on up in load=0.7")
+	is("newer data is kept", next.stands("reports", "app01", now)+" "+next.has("app01", now), "on up in load=0.7")
 }
 
 func TestStateFileOwnershipDuringHandover(t *testing.T) {
@@ -50,14 +50,14 @@ func TestStateFileOwnershipDuringHandover(t *testing.T) {
 			return s.Keep() == nil && time.Since(began) == 0 && strings.Contains(onDisk.Load().(string), why)
 		}
 		if !kept("first") || !kept("second") {
-			t.Error("Keep does not write at once")
+			t.Error("the state was not written immediately")
 		}
 		_, resume, _ := s.HandOver(time.Now())
 		if kept("third") {
-			t.Error("it writes over the file of its successor")
+			t.Error("the old process overwrote the new process's file")
 		}
 		if resume(); !kept("fourth") {
-			t.Error("it writes no more after a successor has failed")
+			t.Error("the old process did not resume writing after the new process failed")
 		}
 	})
 }

@@ -19,8 +19,8 @@ func id(n uint64) (id node.ID) {
 	return id
 }
 
-// twoFarms lists app01 and app02 in reports, where statistics are expected within ten seconds, of app02 within thirty; and
-// app01 in jobs as well, where none are.
+// twoFarms returns a layout with two farms. Farm reports expects statistics from app01 every 10
+// seconds and from app02 every 30. Farm jobs has app01 and expects none.
 func twoFarms() Layout {
 	return Layout{Farms: []FarmEntry{
 		{Name: "reports", ExpectUpdate: 10 * time.Second, Members: []MemberEntry{
@@ -30,7 +30,7 @@ func twoFarms() Layout {
 	}}
 }
 
-// manyPhysicals lists that many in one farm, of which no statistics are expected.
+// manyPhysicals returns a layout with one farm of the given size that expects no statistics.
 func manyPhysicals(n int) Layout {
 	f := FarmEntry{Name: "reports"}
 	for i := range n {
@@ -74,7 +74,7 @@ func push(name string, pairs ...any) node.Update {
 	return node.Update{Name: name, Stats: stats(pairs...)}
 }
 
-// say is an update in words: "physical app01 off, up: on fire".
+// say parses an update such as "physical app01 off, up: on fire".
 func say(text string) (u node.Update) {
 	text, u.Why, _ = strings.Cut(text, ": ")
 	words := strings.Fields(strings.ReplaceAll(text, ",", ""))
@@ -94,14 +94,14 @@ func say(text string) (u node.Update) {
 	return u
 }
 
-// filled returns what the store says of a physical in a farm.
+// filled returns the store's view of a static server in a farm.
 func (s *Store) filled(farm, name string, now time.Time) node.Physical {
 	p := []node.Physical{{Farm: farm, Name: name, URL: &url.URL{Scheme: "http", Host: name + ":80"}}}
 	s.Fill(p, now)
 	return p[0]
 }
 
-// stands returns how a physical stands, as "off up in: on fire".
+// stands formats a static server's state, such as "off up in: on fire".
 func (s *Store) stands(farm, name string, now time.Time) string {
 	return words(s.filled(farm, name, now).Standing)
 }
@@ -115,7 +115,7 @@ func words(st node.Standing) string {
 	return text
 }
 
-// has returns the statistics of a physical, as "load=0.5 sessions=12".
+// has formats a static server's statistics, such as "load=0.5 sessions=12".
 func (s *Store) has(name string, now time.Time) string {
 	var all []string
 	for _, st := range s.filled("reports", name, now).Stats {
@@ -124,7 +124,7 @@ func (s *Store) has(name string, now time.Time) string {
 	return strings.Join(all, " ")
 }
 
-// woken reports whether something came on the channel since.
+// woken reports whether the channel has a pending signal.
 func woken(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -134,7 +134,7 @@ func woken(c <-chan struct{}) bool {
 	}
 }
 
-// exchange has the stores tell each other all that they want to, from then on and for that long. It returns when it ended.
+// exchange passes notes between the stores for the given duration and returns the end time.
 func exchange(t testing.TB, now time.Time, long time.Duration, stores ...*Store) time.Time {
 	t.Helper()
 	for end := now.Add(long); now.Before(end); now = now.Add(minSendInterval) {
@@ -151,7 +151,7 @@ func exchange(t testing.TB, now time.Time, long time.Duration, stores ...*Store)
 func hearAll(t testing.TB, from *Store, note []byte, now time.Time, stores []*Store) {
 	t.Helper()
 	if len(note) == 0 || len(note) > MaxNote {
-		t.Fatalf("a note of %d bytes", len(note))
+		t.Fatalf("a note has %d bytes, want 1 to MaxNote", len(note))
 	}
 	for _, to := range stores {
 		if to == from {

@@ -21,36 +21,36 @@ func TestSetLayout(t *testing.T) {
 	never := Layout{Farms: []FarmEntry{{Name: "reports", Members: []MemberEntry{app01}}}}
 	patient := Layout{Farms: []FarmEntry{{Name: "reports", ExpectUpdate: time.Minute, Members: []MemberEntry{{Name: "app01"}}}}}
 	for name, tc := range map[string]struct {
-		then []Layout // the last is that of the question
+		then []Layout // the last one is checked
 		at   time.Duration
 		want string
 	}{
-		"what remains keeps states and statistics": {
+		"remaining members keep states and statistics": {
 			[]Layout{only(app01)}, 6 * time.Second, "off down in: a load=1",
 		},
-		"it does not begin to wait anew": {
+		"the expiry timer does not restart": {
 			[]Layout{only(app01)}, 15 * time.Second, "off down out: a load=1",
 		},
-		"another expect_update holds at once": {[]Layout{patient}, 15 * time.Second, "off down in: a load=1"},
-		"what has gone is forgotten": {
+		"a new expect_update applies at once": {[]Layout{patient}, 15 * time.Second, "off down in: a load=1"},
+		"removed members are forgotten": {
 			[]Layout{only(), only(app01)}, 14 * time.Second, "on up in",
 		},
-		"where none are expected any more, it is in": {
+		"a member is in once no statistics are expected": {
 			[]Layout{never}, time.Hour, "off down in: a load=1",
 		},
-		"where statistics are expected only now, it waits": {
+		"a new expect_update starts a grace period": {
 			[]Layout{never, only(app01)}, 15*time.Second - 1, "off down in: a load=1",
 		},
-		"as long as for one that is new, and no longer": {
+		"the grace period is as long as for a new member": {
 			[]Layout{never, only(app01)}, 15 * time.Second, "off down out: a load=1",
 		},
-		"what moves to another farm stays as it is, and begins to wait there": {
+		"a member that moves to another farm keeps its state and gets a grace period": {
 			[]Layout{{Farms: []FarmEntry{
 				{Name: "mail", Members: []MemberEntry{app01}},
 				{Name: "reports", ExpectUpdate: 10 * time.Second, Members: []MemberEntry{app01}},
 			}}}, 9 * time.Second, "off down in: a load=1",
 		},
-		"a member may take back what its farm expects of it": {
+		"a member can override its farm's expect_update": {
 			[]Layout{only(MemberEntry{Name: "app01", ExpectUpdate: time.Hour})}, time.Minute, "off down in: a load=1",
 		},
 	} {
@@ -76,7 +76,7 @@ func TestSetLayoutKeepsChecks(t *testing.T) {
 	s.Check("reports", "app01", errors.New("refused"), start)
 	s.SetLayout(twoFarms(), start.Add(time.Second))
 	if got := s.stands("reports", "app01", start.Add(time.Second)); got != "on down in: refused" {
-		t.Errorf("%s: what a check found is forgotten", got)
+		t.Errorf("got %s: the health check result was lost", got)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestSetLayoutUpdatesForwards(t *testing.T) {
 		t.Errorf("member: %+v", got)
 	}
 	if got := s.filled("reports", "app01", start).Forwards; !got.Down.IsZero() {
-		t.Errorf("another member: %+v", got)
+		t.Errorf("another member got the fallbacks %+v, want none", got)
 	}
 }
 
@@ -103,12 +103,12 @@ func TestNotesOmitRemovedEntities(t *testing.T) {
 	s.must(t, start, say("physical app02 off"), push("app02", "load", 1.0), say("farm jobs off"))
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports"}}}, start)
 	if notes, _ := s.Notes(start); notes != nil {
-		t.Errorf("%q is told", notes)
+		t.Errorf("got notes %q, want none", notes)
 	}
 }
 
-// A reload may come at any time: what is said meanwhile of what remains is taken, of what goes or comes taken or refused as
-// unknown, and nothing else happens.
+// A reload can happen at any time. Concurrent updates to remaining members are applied. Updates to
+// added or removed members are either applied or rejected as unknown.
 func TestUpdatesDuringReloads(t *testing.T) {
 	with, without := manyPhysicals(20), manyPhysicals(10)
 	s := newStore(t, 1, with)

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// arrived is what was said as it comes to an engine whose clock goes that much ahead, or which hears that much later: times
-// travel as ages.
+// arrived returns mirrored data as a target sees it if its clock is ahead, or delivery is delayed,
+// by the given duration. Times are transmitted as ages.
 func arrived(said []node.Said, later time.Duration) []node.Said {
 	all := slices.Clone(said)
 	for i := range all {
@@ -40,7 +40,7 @@ func arrived(said []node.Said, later time.Duration) []node.Said {
 
 const mirroredBy = "10.58.4.2"
 
-// mirrorTo has one engine tell another everything, and returns in what they differ.
+// mirrorTo mirrors the whole store to another one and returns the differences.
 func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 	t.Helper()
 	said, _ := s.Said(0)
@@ -51,7 +51,7 @@ func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 	return differences
 }
 
-// names returns of which farms and physicals something is told.
+// names returns the names of the farms and static servers in mirrored data.
 func names(said []node.Said) string {
 	var all []string
 	for _, v := range said {
@@ -77,14 +77,14 @@ func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 		t.Errorf("everything (-want +got):\n%s", diff)
 	}
 	if none, same := s.Said(mark); len(none) != 0 || same != mark {
-		t.Errorf("when nobody has said anything, %q is told", names(none))
+		t.Errorf("without changes, got %q, want nothing", names(none))
 	}
 	s.must(t, start.Add(time.Second), push("app02", "load", 1.0), say("farm jobs down"))
 	if some, _ := s.Said(mark); names(some) != "app02 jobs" || some[1].Members != nil || some[1].UpDown.State != "down" {
-		t.Errorf("what is new is %+v", some)
+		t.Errorf("got changes %+v, want app02 and jobs", some)
 	}
 	if again, _ := s.Said(mark); names(again) != "app02 jobs" {
-		t.Errorf("who was not told since then is told %q", names(again))
+		t.Errorf("asking again from the same mark: got %q, want app02 jobs", names(again))
 	}
 }
 
@@ -92,26 +92,26 @@ func TestMirrorFollowsSource(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.must(t, start, say("physical app01 off, down: disks"), push("app02", "load", 2.0), say("farm jobs down: fire"))
 	if d := a.mirrorTo(t, b, start.Add(time.Second)); len(d) != 0 {
-		t.Errorf("with one layout they differ in %q", d)
+		t.Errorf("got differences %q with equal layouts, want none", d)
 	}
 	now := start.Add(2 * time.Second)
 	if got := b.stands("reports", "app01", now) + ", " + b.stands("jobs", "app01", now); got != "off down in: disks, off down in: disks" {
-		t.Errorf("app01 is %s", got)
+		t.Errorf("app01 is %s, want off and down in both farms", got)
 	}
 	if got := b.has("app02", now); got != "load=2" {
-		t.Errorf("app02 has %s", got)
+		t.Errorf("app02 has %s, want load=2", got)
 	}
 	if f := b.Farms(now)[1].Standing; !f.Down || f.Why != "fire" {
-		t.Errorf("jobs is %+v", f)
+		t.Errorf("jobs is %+v, want down because of fire", f)
 	}
 	a.must(t, now, say("physical app01 on, up"), push("app02", "load", 3.0))
 	a.mirrorTo(t, b, now)
 	if got := b.stands("reports", "app01", now) + ", " + b.has("app02", now); got != "on up in, load=3" {
-		t.Errorf("then it is %s", got)
+		t.Errorf("after more updates: got %s, want on up in, load=3", got)
 	}
 }
 
-// In and out are worked out by the target, from the ages that it is told.
+// The target computes in/out from the ages that it receives.
 func TestMirroredStatisticsKeepTheirAge(t *testing.T) {
 	a := newStore(t, 1, twoFarms())
 	b := newStoreOf(t, Config{Self: id(2), Layout: twoFarms(), Start: start.Add(-time.Hour)})
@@ -122,7 +122,7 @@ func TestMirroredStatisticsKeepTheirAge(t *testing.T) {
 		return strings.Fields(b.stands("reports", "app01", now))[2] + " " + strings.Fields(b.stands("reports", "app02", now))[2]
 	}
 	if got := at(0); got != "out out" {
-		t.Errorf("before it is told they are %s", got)
+		t.Errorf("before mirroring: got %s, want out out", got)
 	}
 	a.mirrorTo(t, b, start.Add(5*time.Second))
 	for after, want := range map[time.Duration]string{
@@ -152,20 +152,20 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 		t.Errorf("%d are listed, %v; differences (-want +got):\n%s", listed, err, diff)
 	}
 	if got := b.stands("reports", "app01", start); got != "off up in" {
-		t.Errorf("app01 is %s", got)
+		t.Errorf("app01 is %s, want off up in", got)
 	}
 	full := newStore(t, 3, twoFarms())
 	full.must(t, start, node.Update{Name: "app01", Stats: numbered(0, node.MaxStats)})
 	one := []node.Said{{Name: "app01", Stats: stats("other", 1.0)}}
 	if _, d, err := full.Mirror(mirroredBy, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics on the mirror target: ignored "other"`) {
-		t.Errorf("with no room for another statistic: %q, %v", d, err)
+		t.Errorf("at the statistics limit: got %q, %v, want one difference", d, err)
 	}
 	var many []node.Said
 	for i := range maxDifferences + 7 {
 		many = append(many, node.Said{Name: fmt.Sprintf("x%d", i)})
 	}
 	if _, d, _ := b.Mirror(mirroredBy, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 more differences" {
-		t.Errorf("of very many it names %d, the last of which is %q", len(d), d[len(d)-1])
+		t.Errorf("got %d differences ending in %q, want a truncated list", len(d), d[len(d)-1])
 	}
 }
 
@@ -179,18 +179,18 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 		said node.Said
 		want string
 	}{
-		"a state that there is not":       {state(func(v *node.SaidState) { v.State = "offf" }), "offf"},
-		"a state of the other pair":       {state(func(v *node.SaidState) { v.State = "down" }), "down"},
-		"a counter of the far future":     {state(func(v *node.SaidState) { v.Counter = math.MaxUint64 }), "version"},
-		"no counter":                      {state(func(v *node.SaidState) { v.Counter = 0 }), "version"},
-		"no node":                         {state(func(v *node.SaidState) { v.Node = node.ID{} }), "version"},
-		"a farm that drains":              {node.Said{Farm: true, Name: "jobs", OnOff: &node.SaidState{State: "drain", Counter: 5, Node: id(9)}}, "drain"},
-		"a farm with statistics":          {node.Said{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}, "no statistics"},
-		"a negative statistic":            {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
-		"a statistic that is no number":   {node.Said{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
-		"a statistic with a bad name":     {node.Said{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
-		"more statistics than may be":     {node.Said{Name: "app02", Stats: numbered(0, node.MaxStats+1)}, "at most 64"},
-		"a mistake in what is not listed": {node.Said{Name: "app99", Stats: stats("load", -1.0)}, "app99"},
+		"an unknown state":                  {state(func(v *node.SaidState) { v.State = "offf" }), "offf"},
+		"a state of the other pair":         {state(func(v *node.SaidState) { v.State = "down" }), "down"},
+		"a counter far in the future":       {state(func(v *node.SaidState) { v.Counter = math.MaxUint64 }), "version"},
+		"no counter":                        {state(func(v *node.SaidState) { v.Counter = 0 }), "version"},
+		"no node":                           {state(func(v *node.SaidState) { v.Node = node.ID{} }), "version"},
+		"a draining farm":                   {node.Said{Farm: true, Name: "jobs", OnOff: &node.SaidState{State: "drain", Counter: 5, Node: id(9)}}, "drain"},
+		"a farm with statistics":            {node.Said{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}, "no statistics"},
+		"a negative statistic":              {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
+		"a statistic that is NaN":           {node.Said{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
+		"a statistic with a bad name":       {node.Said{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
+		"too many statistics":               {node.Said{Name: "app02", Stats: numbered(0, node.MaxStats+1)}, "at most 64"},
+		"an error in an unconfigured entry": {node.Said{Name: "app99", Stats: stats("load", -1.0)}, "app99"},
 	} {
 		s := newStore(t, 1, twoFarms())
 		good := node.Said{Name: "app01", Stats: stats("load", 1.0), OnOff: &node.SaidState{State: "off", Counter: 5, Node: id(9)}}
@@ -199,30 +199,31 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if got := s.stands("reports", "app01", start) + s.has("app01", start); got != "on up in" || woken(s.Changed()) {
-			t.Errorf("%s: half of it was taken: %s", what, got)
+			t.Errorf("%s: the data was partly applied: %s", what, got)
 		}
 	}
 }
 
-// What a mirror says, the agents of the target's cluster hear, and nothing of it goes back but states, which are no news there.
+// Mirrored data reaches all agents in the target's cluster. They mirror back only states, which the
+// source already has.
 func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 	a, b1, b2 := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
 	a.must(t, start, say("physical app01 off: disks"), push("app02", "load", 2.0))
 	a.mirrorTo(t, b1, start)
 	now := exchange(t, start, time.Second, b1, b2)
 	if got := b2.stands("reports", "app01", now) + ", " + b2.has("app02", now); got != "off up in: disks, load=2" {
-		t.Errorf("another agent of the cluster knows %s", got)
+		t.Errorf("another agent in the cluster has %s, want the mirrored data", got)
 	}
 	_ = woken(a.Changed())
 	for _, s := range []*Store{b1, b2} {
 		said, _ := s.Said(0)
 		for _, v := range said {
 			if len(v.Stats) > 0 || !v.Updated.IsZero() {
-				t.Errorf("agent %v would tell %+v back", s.self, v)
+				t.Errorf("agent %v would mirror %+v back", s.self, v)
 			}
 		}
 		if d := s.mirrorTo(t, a, now); len(d) != 0 || woken(a.Changed()) {
-			t.Errorf("what comes back has changed something: %q", d)
+			t.Errorf("mirroring back changed the source: %q", d)
 		}
 	}
 }
@@ -247,18 +248,19 @@ func TestRepeatedStatisticsAreNotChanges(t *testing.T) {
 	_, _ = b.Notes(start)
 	said, _ := a.Said(0)
 	for i := range said {
-		said[i].Updated = time.Time{} // of which each repeat may be some ms younger
+		said[i].Updated = time.Time{} // each repeat may be a few ms newer
 	}
 	_ = woken(b.Changed())
 	if _, _, err := b.Mirror(mirroredBy, arrived(said, 30*time.Millisecond), start.Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	if woken(b.Changed()) || len(b.statsQueue) != 0 {
-		t.Error("a statistic that was told twice is told on again")
+		t.Error("a repeated statistic was treated as a change")
 	}
 }
 
-// What an engine of a thousand physicals is told every few seconds, while the store is locked.
+// BenchmarkMirror measures applying the data of 1,000 static servers, which a mirror target does
+// every few seconds with the store locked.
 func BenchmarkMirror(b *testing.B) {
 	from, to := newStore(b, 1, manyPhysicals(1000)), newStore(b, 2, manyPhysicals(1000))
 	now := start
@@ -273,8 +275,8 @@ func BenchmarkMirror(b *testing.B) {
 	}
 }
 
-// Two engines that mirror to each other, with clocks that differ and ways that take long: neither states nor statistics go round
-// and round, and in the end both know the same.
+// Two agents mirror to each other, with clock skew and network delay. Neither states nor statistics
+// circulate forever, and both agents end up with the same data.
 func TestMutualMirroringConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		ahead := time.Duration(rapid.IntRange(-3600, 3600).Draw(rt, "clock of b, s")) * time.Second
@@ -292,7 +294,7 @@ func TestMutualMirroringConverges(t *testing.T) {
 			said, next := from.Said(marks[from])
 			left := clock(from)
 			now = now.Add(time.Duration(rapid.IntRange(0, 5000).Draw(rt, "way, ms")) * time.Millisecond)
-			// Ages are those of when it left.
+			// Ages are relative to the time of sending.
 			if _, _, err := to.Mirror(mirroredBy, arrived(said, clock(to).Sub(left)), clock(to)); err != nil {
 				t.Fatal(err)
 			}
@@ -310,7 +312,7 @@ func TestMutualMirroringConverges(t *testing.T) {
 			"push": func(rt *rapid.T) {
 				s := rapid.SampledFrom([]*Store{a, b}).Draw(rt, "at")
 				s.must(t, clock(s), push("app01", "load", rapid.Float64Range(0, 9).Draw(rt, "load")))
-				now = now.Add(10 * time.Second) // no two within the time that a way takes
+				now = now.Add(10 * time.Second) // keep updates further apart than the network delay
 			},
 			"tell a": func(*rapid.T) { tell(b, a) },
 			"tell b": func(*rapid.T) { tell(a, b) },
@@ -322,12 +324,12 @@ func TestMutualMirroringConverges(t *testing.T) {
 			}
 		}
 		if rounds == 4 {
-			rt.Fatal("they never come to rest")
+			rt.Fatal("mirroring does not converge")
 		}
 		for _, at := range [][2]string{{"reports", "app01"}, {"jobs", "app01"}, {"reports", "app02"}} {
 			x, y := a.filled(at[0], at[1], clock(a)).Standing, b.filled(at[0], at[1], clock(b)).Standing
 			if x.Off != y.Off || x.Drain != y.Drain || x.Down != y.Down || x.Why != y.Why {
-				rt.Fatalf("%v is %+v at one, and %+v at the other", at, x, y)
+				rt.Fatalf("%v is %+v on one agent and %+v on the other", at, x, y)
 			}
 		}
 	})

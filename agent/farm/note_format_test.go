@@ -32,7 +32,7 @@ func sampleStats() statsRecord {
 	}}
 }
 
-// The bytes are a contract with agents of other versions: who changes them needs another kind of record.
+// The encoding is a contract with other versions. Changing it requires a new record kind.
 func TestNoteEncoding(t *testing.T) {
 	state, stats := sampleState(), sampleStats()
 	pushed, n := appendStats(nil, &stats, start)
@@ -50,7 +50,7 @@ func TestNoteEncoding(t *testing.T) {
 	}
 	state.isFarm, state.axis, state.disabled, state.drain = false, onOff, false, true
 	if got := appendState(nil, &state, start)[recordHeaderSize]; got != 8 {
-		t.Errorf("the flags of a physical that drains are %d, want 8", got)
+		t.Errorf("a draining static server has the flags %d, want 8", got)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestNoteRoundTrip(t *testing.T) {
 			e := entity{name: v.name}
 			e.states[v.axis] = v.state
 			if size := stateRecordSize(&e, v.axis); size != len(record) {
-				rt.Fatalf("%d bytes, taken for %d", len(record), size)
+				rt.Fatalf("the record has %d bytes, but stateRecordSize = %d", len(record), size)
 			}
 			b, want.states = append(b, record...), append(want.states, v)
 		}
@@ -121,7 +121,7 @@ func TestMalformedNotes(t *testing.T) {
 		return b
 	}
 	good := state(func(*stateRecord) {})
-	const flags, counter, name = 4, 5, 37 // places in a note with one state
+	const flags, counter, name = 4, 5, 37 // offsets in a note with one state
 	long := slices.Concat(good[:name], []byte{33}, []byte(strings.Repeat("a", 33)), []byte{0, 0})
 	long[3] = byte(len(long) - 4)
 	many := append([]byte{statsRecordType, 0, 0, 0, 0, 0, 0}, "\x05app01\x41"...)
@@ -132,34 +132,34 @@ func TestMalformedNotes(t *testing.T) {
 		note []byte
 		want string
 	}{
-		"nothing at all":                            {nil, "size"},
-		"more than fits":                            {make([]byte, MaxNote+1), "size"},
-		"another version":                           {[]byte{2}, "version"},
-		"a kind without a length":                   {noteOf([]byte{stateRecordType}), "truncated"},
-		"a length that is not there":                {noteOf([]byte{99, 0, 5, 1, 2}), "truncated"},
-		"an unknown kind with a length that is not": {noteOf([]byte{99, 255, 255}), "truncated"},
-		"a state that is cut short":                 {noteOf([]byte{stateRecordType, 0, 2, 0, 0}), "truncated"},
-		"a farm that drains":                        {at(slices.Clone(good), flags, farmFlag|drainFlag), "flags"},
-		"one that is off and drains":                {at(slices.Clone(good), flags, disabledFlag|drainFlag), "flags"},
-		"one that is up and drains":                 {at(slices.Clone(good), flags, upDownFlag|drainFlag), "flags"},
-		"a counter of the far future":               {at(slices.Clone(good), counter, 1), "counter"},
-		"no counter":                                {state(func(v *stateRecord) { v.version.counter = 0 }), "counter"},
-		"no node":                                   {state(func(v *stateRecord) { v.version.node = node.ID{} }), "node id"},
-		"a farm without a name":                     {state(func(v *stateRecord) { v.name = "" }), "name"},
-		"a name that is too long":                   {long, "string too long"},
-		"a reason with a newline":                   {state(func(v *stateRecord) { v.reason = "a\nb" }), "text"},
-		"a reason that is no UTF-8":                 {state(func(v *stateRecord) { v.reason = "\xff" }), "text"},
-		"somebody with an escape sequence":          {state(func(v *stateRecord) { v.author = "\x1b[2J" }), "text"},
-		"a physical without a name":                 {stats(func(v *statsRecord) { v.name = "" }), "name"},
-		"a statistic without a name":                {stats(func(v *statsRecord) { v.stats[0].Name = "" }), "statistic"},
-		"a statistic with a bad name":               {stats(func(v *statsRecord) { v.stats[0].Name = "9" }), "statistic"},
-		"a statistic that is no number":             {stats(func(v *statsRecord) { v.stats[0].Value = math.NaN() }), "statistic"},
-		"a negative one":                            {stats(func(v *statsRecord) { v.stats[0].Value = -1 }), "statistic"},
-		"minus zero":                                {stats(func(v *statsRecord) { v.stats[0].Value = math.Copysign(0, -1) }), "statistic"},
-		"one without end":                           {stats(func(v *statsRecord) { v.stats[0].Value = math.Inf(1) }), "statistic"},
-		"one twice":                                 {stats(func(v *statsRecord) { v.stats[1].Name = "load" }), "duplicate statistic"},
-		"fewer statistics than it says":             {at(stats(func(*statsRecord) {}), 14, 3), "truncated"},
-		"more statistics than there may be":         {noteOf(setRecordLength(many, 0)), "number of statistics"},
+		"empty":                   {nil, "size"},
+		"too large":               {make([]byte, MaxNote+1), "size"},
+		"another version":         {[]byte{2}, "version"},
+		"a kind without a length": {noteOf([]byte{stateRecordType}), "truncated"},
+		"a length beyond the end": {noteOf([]byte{99, 0, 5, 1, 2}), "truncated"},
+		"an unknown kind with a length beyond the end": {noteOf([]byte{99, 255, 255}), "truncated"},
+		"a truncated state":                            {noteOf([]byte{stateRecordType, 0, 2, 0, 0}), "truncated"},
+		"a draining farm":                              {at(slices.Clone(good), flags, farmFlag|drainFlag), "flags"},
+		"off and draining":                             {at(slices.Clone(good), flags, disabledFlag|drainFlag), "flags"},
+		"up and draining":                              {at(slices.Clone(good), flags, upDownFlag|drainFlag), "flags"},
+		"a counter far in the future":                  {at(slices.Clone(good), counter, 1), "counter"},
+		"no counter":                                   {state(func(v *stateRecord) { v.version.counter = 0 }), "counter"},
+		"no node":                                      {state(func(v *stateRecord) { v.version.node = node.ID{} }), "node id"},
+		"a farm without a name":                        {state(func(v *stateRecord) { v.name = "" }), "name"},
+		"a name that is too long":                      {long, "string too long"},
+		"a reason with a newline":                      {state(func(v *stateRecord) { v.reason = "a\nb" }), "text"},
+		"a reason that is not UTF-8":                   {state(func(v *stateRecord) { v.reason = "\xff" }), "text"},
+		"an author with an escape sequence":            {state(func(v *stateRecord) { v.author = "\x1b[2J" }), "text"},
+		"a physical without a name":                    {stats(func(v *statsRecord) { v.name = "" }), "name"},
+		"a statistic without a name":                   {stats(func(v *statsRecord) { v.stats[0].Name = "" }), "statistic"},
+		"a statistic with a bad name":                  {stats(func(v *statsRecord) { v.stats[0].Name = "9" }), "statistic"},
+		"a statistic that is NaN":                      {stats(func(v *statsRecord) { v.stats[0].Value = math.NaN() }), "statistic"},
+		"a negative statistic":                         {stats(func(v *statsRecord) { v.stats[0].Value = -1 }), "statistic"},
+		"minus zero":                                   {stats(func(v *statsRecord) { v.stats[0].Value = math.Copysign(0, -1) }), "statistic"},
+		"an infinite statistic":                        {stats(func(v *statsRecord) { v.stats[0].Value = math.Inf(1) }), "statistic"},
+		"a duplicate statistic":                        {stats(func(v *statsRecord) { v.stats[1].Name = "load" }), "duplicate statistic"},
+		"fewer statistics than declared":               {at(stats(func(*statsRecord) {}), 14, 3), "truncated"},
+		"too many statistics":                          {noteOf(setRecordLength(many, 0)), "number of statistics"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := newStore(t, 1, twoFarms())
@@ -171,17 +171,17 @@ func TestMalformedNotes(t *testing.T) {
 			}
 			hear(tc.note)
 			if s.Farms(start)[0].Standing.Down {
-				t.Error("a state was taken that is malformed")
+				t.Error("a malformed state was applied")
 			}
 			if both := slices.Concat(good, tc.note[min(1, len(tc.note)):]); len(both) > len(good) && len(both) <= MaxNote {
 				if hear(both); !s.Farms(start)[0].Standing.Down {
-					t.Error("a good state was not taken since something malformed stands behind it")
+					t.Error("a valid state was ignored because a malformed record follows it")
 				}
 			}
 		})
 	}
 	if err := newStore(t, 1, twoFarms()).Hear(id(2), good, start); err != nil {
-		t.Errorf("the one that all were made of: %v", err)
+		t.Errorf("the unmodified note was rejected: %v", err)
 	}
 }
 
@@ -190,7 +190,7 @@ func TestNotesOfLaterVersionsAreRead(t *testing.T) {
 	v := sampleState()
 	longer := append(appendState(nil, &v, start), 1, 2, 3)
 	longer[2] += 3
-	longer[3] |= 0xf0 // flags that nobody knows
+	longer[3] |= 0xf0 // unknown flags
 	if err := s.Hear(id(2), noteOf([]byte{99, 0, 2, 1, 2}, longer, []byte{77, 0, 0}), start); err != nil {
 		t.Fatal(err)
 	}
@@ -202,13 +202,13 @@ func TestNotesOfLaterVersionsAreRead(t *testing.T) {
 func TestNewerStatisticWinsOverRepeats(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.must(t, start, push("app01", "load", 1.0))
-	_, _ = a.Notes(start) // which nobody hears
+	_, _ = a.Notes(start) // these notes are lost
 	now := start.Add(time.Second)
 	b.must(t, now, push("app01", "load", 2.0))
 	_, _ = b.Notes(now)
 	now = exchange(t, now.Add(repeatCycle), repeatCycle, a, b)
 	if got := a.has("app01", now) + " " + b.has("app01", now); got != "load=2 load=2" {
-		t.Errorf("after both were repeated: %s", got)
+		t.Errorf("after both were repeated: got %s, want load=2 load=2", got)
 	}
 }
 
@@ -219,16 +219,17 @@ func TestReceivedStatisticsAreBounded(t *testing.T) {
 	b.must(t, now, push("app01", "load", 1.0, "n001", 100.0))
 	now = exchange(t, now, time.Second, b, to)
 	if got := to.has("app01", now); !strings.HasPrefix(got, "n000=0 n001=100 n002=2 ") || strings.Count(got, "=") != 64 {
-		t.Errorf("it has %s, want 64, of which one has changed", got)
+		t.Errorf("got %s, want 64 statistics, one of them changed", got)
 	}
 	b.must(t, start.Add(statTTL), push("app01", "load", 2.0))
 	now = exchange(t, start.Add(statTTL), time.Second, b, to)
 	if got := to.has("app01", now); got != "load=2 n001=100" {
-		t.Errorf("it has %s, want none that are an hour old", got)
+		t.Errorf("got %s, want no hour-old statistics", got)
 	}
 }
 
-// FuzzHear: whatever comes, nothing of it but what may be known is taken, and what is told on can be heard.
+// FuzzHear checks that the store applies only valid data from any input, and that another store
+// accepts the notes that it then sends.
 func FuzzHear(f *testing.F) {
 	state, stats := sampleState(), sampleStats()
 	pushed, _ := appendStats(nil, &stats, start)
@@ -238,10 +239,10 @@ func FuzzHear(f *testing.F) {
 		s, other := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 		err := s.Hear(id(2), b, start)
 		if _, is := err.(malformedError); err != nil && !is {
-			t.Fatalf("%v is not one of ours", err)
+			t.Fatalf("got %v, want a malformedError", err)
 		}
 		if again := s.Hear(id(3), b, start); (err == nil) != (again == nil) {
-			t.Fatalf("it is read in two ways: %v, then %v", err, again)
+			t.Fatalf("the same note gave %v, then %v", err, again)
 		}
 		for _, name := range []string{"app01", "app02"} {
 			p := s.filled("reports", name, start)
@@ -259,7 +260,7 @@ func FuzzHear(f *testing.F) {
 		exchange(t, start, time.Second, s, other)
 		for _, farm := range []string{"reports", "jobs"} {
 			if a, b := s.stands(farm, "app01", start), other.stands(farm, "app01", start); a != b {
-				t.Fatalf("it says %s, and the other heard %s", a, b)
+				t.Fatalf("the sender has %s, but the receiver has %s", a, b)
 			}
 		}
 	})

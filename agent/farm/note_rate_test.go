@@ -11,15 +11,15 @@ func TestUnicastLowersNoteRate(t *testing.T) {
 	const seconds = 60
 	for name, tc := range map[string]struct {
 		audience Audience
-		most     int // notes in a minute
+		most     int // notes per minute
 		least    int
 	}{
-		"of one agent alone, as many as there is to say":           {Audience{}, 160 * seconds, 40 * seconds},
-		"of a group of ten, the same":                              {Audience{Agents: 10, Copies: 1}, 160 * seconds, 40 * seconds},
-		"of a thousand in a group, hardly any but news":            {Audience{Agents: 1000, Copies: 1}, 130 * seconds, 20 * seconds},
-		"of ten that get a copy each, 51 a second":                 {Audience{Agents: 10, Copies: 10}, 52 * seconds, 48 * seconds},
-		"of a thousand that get a copy each, one in two seconds":   {Audience{Agents: 1000, Copies: 1000}, seconds/2 + 2, seconds/2 - 2},
-		"of more than it could ever reach, still one now and then": {Audience{Agents: 1e4, Copies: 1e4}, 4, 2},
+		"a single agent is not limited":                            {Audience{}, 160 * seconds, 40 * seconds},
+		"a multicast group of ten is not limited":                  {Audience{Agents: 10, Copies: 1}, 160 * seconds, 40 * seconds},
+		"a multicast group of a thousand sends little but changes": {Audience{Agents: 1000, Copies: 1}, 130 * seconds, 20 * seconds},
+		"ten unicast peers get 51 per second":                      {Audience{Agents: 10, Copies: 10}, 52 * seconds, 48 * seconds},
+		"a thousand unicast peers get one every two seconds":       {Audience{Agents: 1000, Copies: 1000}, seconds/2 + 2, seconds/2 - 2},
+		"any number of peers still gets an occasional note":        {Audience{Agents: 1e4, Copies: 1e4}, 4, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := manyPhysicals(1000)
@@ -60,11 +60,11 @@ func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 	}
 	alone, hundred := count(Audience{Agents: 1, Copies: 1}), count(Audience{Agents: 100, Copies: 1})
 	if alone < 1000 || hundred < 195 || hundred > 205 {
-		t.Errorf("in 100 s one agent alone repeats %d notes, one of a hundred %d, want many and 200", alone, hundred)
+		t.Errorf("in 100 s a single agent repeated %d notes and one of a hundred repeated %d, want many and 200", alone, hundred)
 	}
 }
 
-// However little may leave, of all that is repeated each has its turn.
+// However low the rate limit is, every state and statistic is eventually repeated.
 func TestRepeatsCoverStatesAndStatistics(t *testing.T) {
 	for _, copies := range []int{1, 400, 1000} {
 		for _, ahead := range []time.Duration{-time.Second, 0, 500 * time.Millisecond} {

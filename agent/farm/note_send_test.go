@@ -30,7 +30,7 @@ func TestChangesAreSentOnce(t *testing.T) {
 		slices.Sort(all)
 		return all
 	}
-	told(start) // repeats begin with the first
+	told(start) // the first call starts the repeats
 	now := start.Add(time.Second)
 	for _, tc := range []struct {
 		name string
@@ -38,14 +38,14 @@ func TestChangesAreSentOnce(t *testing.T) {
 		want string
 	}{
 		{"nothing", nil, ""},
-		{"a state of a physical", []node.Update{say("physical app01 off")}, "physical app01 off"},
-		{"one of a farm", []node.Update{say("farm jobs down")}, "farm jobs down"},
-		{"the same again, since it is newer", []node.Update{say("farm jobs down")}, "farm jobs down"},
+		{"a static server's state", []node.Update{say("physical app01 off")}, "physical app01 off"},
+		{"a farm's state", []node.Update{say("farm jobs down")}, "farm jobs down"},
+		{"the same state with a newer version", []node.Update{say("farm jobs down")}, "farm jobs down"},
 		{"both pairs", []node.Update{say("physical app01 on, down")}, "physical app01 down, physical app01 on"},
 		{"only the last of two", []node.Update{say("farm jobs up"), say("farm jobs down")}, "farm jobs down"},
 		{"statistics", []node.Update{push("app01", "a", 1.0, "b", 2.0)}, "physical app01 has 2"},
-		{"only those that were pushed", []node.Update{push("app01", "b", 3.0)}, "physical app01 has 1"},
-		{"that one is alive", []node.Update{push("app01")}, "physical app01 has 0"},
+		{"only the pushed statistics", []node.Update{push("app01", "b", 3.0)}, "physical app01 has 1"},
+		{"a keep-alive update", []node.Update{push("app01")}, "physical app01 has 0"},
 		{
 			"all at once",
 			[]node.Update{push("app01", "a", 1.0), say("physical app02 off")},
@@ -55,11 +55,11 @@ func TestChangesAreSentOnce(t *testing.T) {
 		now = now.Add(minSendInterval)
 		s.must(t, now, tc.say...)
 		if got := strings.Join(told(now), ", "); got != tc.want {
-			t.Errorf("%s: told %q, want %q", tc.name, got, tc.want)
+			t.Errorf("%s: sent %q, want %q", tc.name, got, tc.want)
 		}
 		now = now.Add(minSendInterval)
 		if got := told(now); got != nil {
-			t.Errorf("%s: told again: %q", tc.name, got)
+			t.Errorf("%s: sent again: %q", tc.name, got)
 		}
 	}
 }
@@ -71,23 +71,23 @@ func TestReceivedChangesAreNotResentImmediately(t *testing.T) {
 	notes, _ := a.Notes(start)
 	hearAll(t, a, notes[0], start, []*Store{b})
 	if notes, _ := b.Notes(start.Add(minSendInterval)); notes != nil || len(b.stateQueue)+len(b.statsQueue) > 0 {
-		t.Error("what was heard is told on, by everybody who heard it")
+		t.Error("a receiver resends the changes that it received")
 	}
 	if got := b.stands("reports", "app01", start) + " " + b.has("app01", start); got != "off up in load=1" {
-		t.Errorf("heard: %s", got)
+		t.Errorf("received: %s", got)
 	}
 	now := start.Add(time.Second)
 	a.must(t, now, say("farm jobs off"))
-	b.must(t, now.Add(time.Second), say("farm jobs down")) // that is the other pair
+	b.must(t, now.Add(time.Second), say("farm jobs down")) // this is the other state pair
 	b.must(t, now.Add(time.Second), say("farm jobs off: newer"))
 	notes, _ = b.Notes(now.Add(time.Second))
 	hearAll(t, b, notes[0], now.Add(time.Second), []*Store{a})
 	if notes, _ := a.Notes(now.Add(time.Second)); notes != nil {
-		t.Error("what another one has overruled is told")
+		t.Error("a state that another agent superseded was sent")
 	}
 }
 
-// Whoever asks after each change sends one datagram for many of them all the same, and none of them late.
+// Even if the caller polls after each change, changes are batched into datagrams, and none is late.
 func TestConsecutiveChangesAreBatched(t *testing.T) {
 	l := manyPhysicals(1000)
 	from, to := newStore(t, 1, l), newStore(t, 2, l)
@@ -102,7 +102,7 @@ func TestConsecutiveChangesAreBatched(t *testing.T) {
 		}
 		notes, again := from.Notes(now)
 		if sent += len(notes); notes == nil && again > minSendInterval {
-			t.Fatalf("asked again after %v", again)
+			t.Fatalf("the next poll is in %v, want at most minSendInterval", again)
 		}
 		for _, n := range notes {
 			hearAll(t, from, n, now, []*Store{to})
@@ -111,12 +111,12 @@ func TestConsecutiveChangesAreBatched(t *testing.T) {
 			if to.stands("reports", name, now) == "off up in" {
 				delete(said, name)
 			} else if now.Sub(at) > 50*time.Millisecond {
-				t.Fatalf("%s is not known after %v", name, now.Sub(at))
+				t.Fatalf("%s has not arrived after %v", name, now.Sub(at))
 			}
 		}
 	}
 	if len(said) > 0 || sent > 120 {
-		t.Errorf("%d datagrams for 1000 changes in a second, %d of which are not known", sent, len(said))
+		t.Errorf("got %d datagrams for 1000 changes in a second, with %d changes missing; want at most 120 and 0", sent, len(said))
 	}
 }
 
@@ -128,7 +128,8 @@ func TestOwnNotesAreIgnored(t *testing.T) {
 	}
 }
 
-// As few datagrams as it takes, at most 200 a second however much there is, states before statistics, and nothing is lost.
+// The store sends as few datagrams as possible and at most 200 per second. States go before
+// statistics, and nothing is lost.
 func TestNotesAreBounded(t *testing.T) {
 	const physicals, seconds = 1000, 60
 	l := manyPhysicals(physicals)
@@ -137,14 +138,14 @@ func TestNotesAreBounded(t *testing.T) {
 		from.must(t, start, node.Update{Name: m.Name, Stats: numbered(0, node.MaxStats)})
 	}
 	var sent []time.Time
-	knew := time.Duration(0) // when the state that was said after one second was known
+	knew := time.Duration(0) // when the state that was set after one second arrived
 	for now, end := start, start.Add(seconds*time.Second); now.Before(end); {
 		if now.Equal(start.Add(time.Second)) {
 			from.must(t, now, say("physical app0500 off"))
 		}
 		notes, again := from.Notes(now)
 		if again <= 0 || again > 50*time.Millisecond {
-			t.Fatalf("asked again after %v", again)
+			t.Fatalf("the next poll is in %v, want at most 50ms", again)
 		}
 		for _, n := range notes {
 			sent = append(sent, now)
@@ -160,15 +161,15 @@ func TestNotesAreBounded(t *testing.T) {
 			i++
 		}
 		if n := j - i + 1; n > 200 {
-			t.Fatalf("%d datagrams within a second, after %v", n, sent[j].Sub(start))
+			t.Fatalf("%d datagrams in the second at %v, want at most 200", n, sent[j].Sub(start))
 		}
 	}
 	if knew > 50*time.Millisecond {
-		t.Errorf("a state waited %v behind statistics", knew)
+		t.Errorf("a state waited %v behind statistics, want at most 50ms", knew)
 	}
 	for _, m := range l.Farms[0].Members {
 		if n := len(to.filled("reports", m.Name, start).Stats); n != node.MaxStats {
-			t.Fatalf("%s has %d statistics after all", m.Name, n)
+			t.Fatalf("%s ends up with %d statistics, want node.MaxStats", m.Name, n)
 		}
 	}
 }
@@ -191,18 +192,18 @@ func TestManyChangesTakeFewDatagrams(t *testing.T) {
 	}
 }
 
-// Whoever missed all that was told comes to know it by what is repeated.
+// An agent that missed all notes catches up from the repeats.
 func TestRepeats(t *testing.T) {
 	reason := strings.Repeat("r", node.MaxWhy)
 	for name, tc := range map[string]struct {
 		physicals int
 		within    time.Duration
-		notes     int // at most, in that time
+		notes     int // the maximum in that time
 	}{
-		"of a few, all in ten seconds, and rarely": {3, 10 * time.Second, 3},
-		"of a hundred":                          {100, 10 * time.Second, 20},
-		"of a thousand":                         {1000, 10 * time.Second, 160},
-		"of many, at twenty datagrams a second": {3000, 20 * time.Second, 404},
+		"a few states take ten seconds and few notes": {3, 10 * time.Second, 3},
+		"a hundred states":                             {100, 10 * time.Second, 20},
+		"a thousand states":                            {1000, 10 * time.Second, 160},
+		"many states take twenty datagrams per second": {3000, 20 * time.Second, 404},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := manyPhysicals(tc.physicals)
@@ -241,15 +242,15 @@ func TestStatisticsAreRepeatedByTheAgentPushedTo(t *testing.T) {
 	now := exchange(t, start, time.Second, a, b)
 	now = exchange(t, now, 10*time.Second, b, late)
 	if got := late.has("app01", now); got != "" {
-		t.Errorf("an agent that was only told of %q repeats it", got)
+		t.Errorf("an agent repeats %q, which it only received from another agent", got)
 	}
 	now = exchange(t, now, 10*time.Second, a, late)
 	p := late.filled("reports", "app01", now)
 	if got := late.has("app01", now); got != "load=1" {
-		t.Errorf("an agent that missed it has %q", got)
+		t.Errorf("an agent that missed the update has %q, want load=1", got)
 	}
 	if age := now.Sub(p.Updated); age < now.Sub(start) || age > now.Sub(start)+10*time.Millisecond {
-		t.Errorf("taken %v ago, it seems; want %v", age, now.Sub(start))
+		t.Errorf("the statistic's age is %v, want %v", age, now.Sub(start))
 	}
 	now = exchange(t, start.Add(statTTL), time.Second, a)
 	begun := newStore(t, 4, twoFarms())
@@ -271,7 +272,7 @@ func TestStatisticsThatArePushedOftenAreNotRepeated(t *testing.T) {
 		}
 	}
 	if sent != 100 {
-		t.Errorf("%d datagrams for 100 updates in %v", sent, now.Sub(start))
+		t.Errorf("got %d datagrams for 100 updates in %v, want 100", sent, now.Sub(start))
 	}
 }
 
@@ -279,12 +280,12 @@ func TestEmptyStoreSendsNoNotes(t *testing.T) {
 	s := newStore(t, 1, Layout{})
 	notes, again := s.Notes(start)
 	if notes != nil || again != time.Second {
-		t.Errorf("%d notes, asked again after %v", len(notes), again)
+		t.Errorf("got %d notes and the next poll in %v, want none and 1s", len(notes), again)
 	}
 	s.SetLayout(twoFarms(), start)
 	for i := range 1000 {
 		if notes, _ := s.Notes(start.Add(time.Duration(i) * minSendInterval)); notes != nil {
-			t.Fatalf("%x is told, and nothing was ever said", notes)
+			t.Fatalf("an empty store sent %x", notes)
 		}
 	}
 }
@@ -298,6 +299,6 @@ func TestIdleStoreIsPolledRarelyAndStillRepeats(t *testing.T) {
 		sent, now = sent+len(notes), now.Add(again)
 	}
 	if calls > 120 || sent < int(time.Minute/repeatCycle) {
-		t.Errorf("%d calls and %d notes in a minute", calls, sent)
+		t.Errorf("got %d polls and %d notes in a minute, want at most 120 polls and a note per repeat cycle", calls, sent)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// kept is a store that has its states in a directory. save writes them as Run does.
+// kept returns a store that persists its states in a directory. save writes them as Run does.
 func kept(t testing.TB, self uint64, dir string, log *slog.Logger) *Store {
 	t.Helper()
 	return newStoreOf(t, Config{Self: id(self), Layout: twoFarms(), Start: start, Dir: dir, Log: log})
@@ -46,14 +46,15 @@ func TestStatesSurviveRestart(t *testing.T) {
 		t.Errorf("farms: -before +after\n%s", diff)
 	}
 	if got := again.has("app01", start); got != "" {
-		t.Errorf("statistics %q were kept", got)
+		t.Errorf("statistics %q were persisted, want none", got)
 	}
 	if got := again.stands("reports", "app01", start.Add(10*time.Second)); got != "off up out: disk" {
-		t.Errorf("%s: after a start it is in for one expect_update, and no longer", got)
+		t.Errorf("got %s, want the member out one expect_update after the restart", got)
 	}
 }
 
-// An agent that was down while others were told more has to believe them, and not those who know less than it did.
+// A restarted agent must accept states that changed while it was down, and reject states older than
+// those it saved.
 func TestVersionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	s, other := kept(t, 1, dir, nil), newStore(t, 2, twoFarms())
@@ -61,17 +62,17 @@ func TestVersionsSurviveRestart(t *testing.T) {
 	old, _ := other.Notes(start)
 	s.must(t, start.Add(-time.Hour), say("physical app01 off: older"))
 	hearAll(t, other, old[0], start, []*Store{s})
-	s.must(t, start.Add(-time.Hour), say("physical app01 on")) // its clock is an hour late
+	s.must(t, start.Add(-time.Hour), say("physical app01 on")) // its clock is an hour behind
 	s.saveNow()
 
 	again := kept(t, 1, dir, nil)
 	hearAll(t, other, old[0], start, []*Store{again})
 	if got := again.stands("reports", "app01", start); got != "on up in" {
-		t.Errorf("%s: what was said before the restart, and heard again, wins", got)
+		t.Errorf("got %s: a repeat from before the restart won", got)
 	}
 	exchange(t, start, 10*time.Second, again, other)
 	if got := other.stands("reports", "app01", start); got != "on up in" {
-		t.Errorf("the other knows %s", got)
+		t.Errorf("the other agent has %s, want on up in", got)
 	}
 }
 
@@ -106,7 +107,7 @@ func TestStateFileFormat(t *testing.T) {
 	}
 	info, err := os.Stat(filepath.Join(dir, "states.json"))
 	if err != nil || info.Mode().Perm()&0o007 != 0 {
-		t.Errorf("mode %v, %v: it is everybody's to read", info.Mode(), err)
+		t.Errorf("mode %v, %v: want no access for others", info.Mode(), err)
 	}
 }
 
@@ -114,23 +115,23 @@ func TestCorruptStateFileIsRenamed(t *testing.T) {
 	whole := `{"physicals":[{"name":"app01","on_off":{"state":"off","why":"","by":"","since":"2026-11-22T11:00:00Z","counter":7,` +
 		`"node":"00000000000000010000000000000000"}}]}`
 	if s := newStore(t, 1, twoFarms()); s.restoreStates([]byte(whole), start) != nil || s.stands("reports", "app01", start) != "off up in" {
-		t.Fatal("the one that all are made of is broken")
+		t.Fatal("the unmodified file was not restored")
 	}
 	for name, text := range map[string]string{
-		"that is empty":              "",
-		"that is cut short":          whole[:len(whole)-1],
-		"that is followed by more":   whole + "x",
-		"of zeros":                   strings.Repeat("\x00", 100),
-		"with a state of its own":    strings.Replace(whole, `"off"`, `"out"`, 1),
-		"with a state of the other":  strings.Replace(whole, `"off"`, `"down"`, 1),
-		"with up that drains":        strings.NewReplacer(`"off"`, `"drain"`, "on_off", "up_down").Replace(whole),
-		"with a farm that drains":    strings.NewReplacer(`"off"`, `"drain"`, "physicals", "farms", "app01", "jobs").Replace(whole),
-		"with a counter of zero":     strings.Replace(whole, `:7`, `:0`, 1),
-		"with a negative counter":    strings.Replace(whole, `:7`, `:-1`, 1),
-		"with a counter of far away": strings.Replace(whole, `:7`, `:18446744073709551615`, 1),
-		"with half a node id":        strings.Replace(whole, `00000001`, ``, 1),
-		"with no node id":            strings.Replace(whole, `00000001`, `00000000`, 1),
-		"with no time":               strings.Replace(whole, `2026-11-22T11:00:00Z`, `yesterday`, 1),
+		"empty":                            "",
+		"truncated":                        whole[:len(whole)-1],
+		"with trailing data":               whole + "x",
+		"filled with zeros":                strings.Repeat("\x00", 100),
+		"with an unknown state":            strings.Replace(whole, `"off"`, `"out"`, 1),
+		"with a state of the other pair":   strings.Replace(whole, `"off"`, `"down"`, 1),
+		"with drain as the up/down state":  strings.NewReplacer(`"off"`, `"drain"`, "on_off", "up_down").Replace(whole),
+		"with a draining farm":             strings.NewReplacer(`"off"`, `"drain"`, "physicals", "farms", "app01", "jobs").Replace(whole),
+		"with a counter of zero":           strings.Replace(whole, `:7`, `:0`, 1),
+		"with a negative counter":          strings.Replace(whole, `:7`, `:-1`, 1),
+		"with a counter far in the future": strings.Replace(whole, `:7`, `:18446744073709551615`, 1),
+		"with half a node id":              strings.Replace(whole, `00000001`, ``, 1),
+		"with no node id":                  strings.Replace(whole, `00000001`, `00000000`, 1),
+		"with no time":                     strings.Replace(whole, `2026-11-22T11:00:00Z`, `yesterday`, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -141,18 +142,18 @@ func TestCorruptStateFileIsRenamed(t *testing.T) {
 			var out bytes.Buffer
 			s := kept(t, 1, dir, slog.New(slog.NewTextHandler(&out, nil)))
 			if got := s.stands("reports", "app01", start); got != "on up in" {
-				t.Errorf("%s was taken from it", got)
+				t.Errorf("the state %s was restored from a corrupt file", got)
 			}
 			if aside, err := os.ReadFile(file + ".broken"); err != nil || string(aside) != text {
-				t.Errorf("it was not kept: %q, %v", aside, err)
+				t.Errorf("the corrupt file was not preserved: %q, %v", aside, err)
 			}
 			if !strings.Contains(out.String(), "renamed a corrupt file") {
-				t.Errorf("the operator is not told: %q", &out)
+				t.Errorf("the log does not mention the renamed file: %q", &out)
 			}
 			s.must(t, start, say("physical app01 off"))
 			s.saveNow()
 			if again := kept(t, 1, dir, nil); again.stands("reports", "app01", start) != "off up in" {
-				t.Error("nothing is kept from then on")
+				t.Error("later states are not persisted")
 			}
 		})
 	}
@@ -167,7 +168,7 @@ func TestUnreadableStateFileCountsAsAbsent(t *testing.T) {
 	s.must(t, start, say("physical app01 off"))
 	s.saveNow()
 	if again := kept(t, 1, dir, nil); again.stands("reports", "app01", start) != "off up in" {
-		t.Error("nothing is kept from then on")
+		t.Error("later states are not persisted")
 	}
 }
 
@@ -178,7 +179,7 @@ func TestUnconfiguredEntitiesAreNotSaved(t *testing.T) {
 	s.saveNow()
 	s.SetLayout(Layout{Farms: []FarmEntry{{Name: "reports", Members: []MemberEntry{{Name: "app02"}}}}}, start)
 	if !woken(s.saveNeeded) {
-		t.Error("the file is not written anew")
+		t.Error("the file is not rewritten")
 	}
 	s.saveNow()
 	again := kept(t, 1, dir, nil)
@@ -187,7 +188,8 @@ func TestUnconfiguredEntitiesAreNotSaved(t *testing.T) {
 	}
 }
 
-// runs has a store in a bubble, whose file is written to memory; log gets what it says.
+// runs runs a store in a synctest bubble and writes its file to memory. log receives its log
+// output.
 func runs(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, full *atomic.Bool, stop func()) {
 	begun := time.Now()
 	writes, full = new([]time.Duration), new(atomic.Bool)
@@ -258,7 +260,7 @@ func TestRunDoesNotSaveStatistics(t *testing.T) {
 		time.Sleep(time.Hour)
 		stop()
 		if len(*writes) > 0 {
-			t.Errorf("written after %v", *writes)
+			t.Errorf("the file was written after %v, want no writes", *writes)
 		}
 	})
 }
@@ -278,7 +280,7 @@ func TestRunLogsSaveFailureOnce(t *testing.T) {
 		}
 		for _, line := range []string{"no space left on device", "works again"} {
 			if n := strings.Count(out.String(), line); n != 1 {
-				t.Errorf("%q is said %d times", line, n)
+				t.Errorf("%q was logged %d times, want once", line, n)
 			}
 		}
 	})
@@ -297,7 +299,7 @@ func TestRunWithoutADirectoryWaits(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-done:
-			t.Error("it ends before its time")
+			t.Error("Run returned early")
 		default:
 		}
 		cancel()
@@ -305,7 +307,8 @@ func TestRunWithoutADirectoryWaits(t *testing.T) {
 	})
 }
 
-// FuzzRestore: whatever stands in the file, it is taken whole or not at all, and what is taken is kept the same.
+// FuzzRestore checks that any file is restored entirely or not at all, and that restored states
+// survive another save.
 func FuzzRestore(f *testing.F) {
 	s := newStore(f, 1, twoFarms())
 	s.must(f, start, say("physical app01 off, down: disk"), say("physical app02 drain: update"), say("farm jobs down: holiday"))
@@ -323,7 +326,7 @@ func FuzzRestore(f *testing.F) {
 		taken := s.snapshotStates()
 		if err != nil {
 			if diff := cmp.Diff(before, taken); diff != "" {
-				t.Fatalf("something was taken of a broken file: %s", diff)
+				t.Fatalf("a corrupt file was partly restored: %s", diff)
 			}
 			return
 		}

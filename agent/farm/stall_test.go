@@ -5,19 +5,20 @@ import (
 	"time"
 )
 
-// Who heard nobody for a minute does not take out those whose statistics were awaited meanwhile, nor bring back who was out before.
+// After a one-minute stall, the agent neither expires members whose statistics were due meanwhile
+// nor revives members that were already out.
 func TestStallDoesNotExpireMembers(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	before := start.Add(15 * time.Second)
 	if app01, app02 := s.stands("reports", "app01", before), s.stands("reports", "app02", before); app01 != "on up out" || app02 != "on up in" {
-		t.Fatalf("before: %q, %q", app01, app02)
+		t.Fatalf("before the stall: %q, %q", app01, app02)
 	}
 	after := before.Add(time.Minute)
 	s.StoodStill(time.Minute, after)
 	if app01, app02 := s.stands("reports", "app01", after), s.stands("reports", "app02", after); app01 != "on up out" || app02 != "on up in" {
-		t.Errorf("after standing still for a minute: %q, %q", app01, app02)
+		t.Errorf("after a one-minute stall: got %q and %q, want app01 out and app02 in", app01, app02)
 	}
 	if later := s.stands("reports", "app02", after.Add(15*time.Second)); later != "on up out" {
-		t.Errorf("30 s of its own time without statistics: %q", later)
+		t.Errorf("after 30 s of running time without statistics: got %q, want on up out", later)
 	}
 }

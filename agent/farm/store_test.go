@@ -31,60 +31,60 @@ func TestStanding(t *testing.T) {
 		at     time.Duration
 		want   string
 	}{
-		"what nothing is said of is on, up and in": {nil, 0, "on up in"},
-		"it is in for all of expect_update":        {nil, 10*time.Second - 1, "on up in"},
-		"it goes out when that is over":            {nil, 10 * time.Second, "on up out"},
+		"the default is on, up and in":   {nil, 0, "on up in"},
+		"in for the whole expect_update": {nil, 10*time.Second - 1, "on up in"},
+		"out after expect_update":        {nil, 10 * time.Second, "on up out"},
 		"statistics keep it in": {
 			[]event{pushed(8 * time.Second)}, 17 * time.Second, "on up in",
 		},
-		"until they are as old": {
+		"out when the statistics are older than expect_update": {
 			[]event{pushed(8 * time.Second)}, 18 * time.Second, "on up out",
 		},
-		"the first that come have it in again": {[]event{pushed(time.Hour)}, time.Hour, "on up in"},
-		"an update that names no field counts as statistics": {
+		"new statistics bring it back in": {[]event{pushed(time.Hour)}, time.Hour, "on up in"},
+		"an update without fields counts as statistics": {
 			[]event{said(9*time.Second, "physical app01")}, 18 * time.Second, "on up in",
 		},
-		"what is said of on/off does not": {
+		"an on/off update does not count as statistics": {
 			[]event{said(9*time.Second, "physical app01 on")}, 10 * time.Second, "on up out",
 		},
-		"nor what is said of up/down": {
+		"an up/down update does not count as statistics": {
 			[]event{said(9*time.Second, "physical app01 up")}, 10 * time.Second, "on up out",
 		},
-		"off is off, with its reason": {
+		"off with a reason": {
 			[]event{said(1, "physical app01 off: disk")}, 2, "off up in: disk",
 		},
-		"down is down": {
+		"down": {
 			[]event{said(1, "physical app01 down: swapping")}, 2, "on down in: swapping",
 		},
-		"both are kept apart, and off gives the reason": {
+		"off and down are independent, and the reason for off is shown": {
 			[]event{said(1, "physical app01 down: a"), said(2, "physical app01 off: b")}, 3, "off down in: b",
 		},
-		"on takes back off, and nothing else": {
+		"on undoes only off": {
 			[]event{said(1, "physical app01 off, down: a"), said(2, "physical app01 on")}, 3, "on down in: a",
 		},
-		"the reason of on is not shown": {
+		"the reason for on is not shown": {
 			[]event{said(1, "physical app01 on: repaired")}, 2, "on up in",
 		},
-		"a failed check is down": {
+		"a failed check sets down": {
 			[]event{checked(1, refused)}, 2, "on down in: connection refused",
 		},
-		"until one is well": {[]event{checked(1, refused), checked(2, nil)}, 3, "on up in"},
-		"what was said goes before what a check found": {
+		"a passed check sets up again": {[]event{checked(1, refused), checked(2, nil)}, 3, "on up in"},
+		"an update takes precedence over a check": {
 			[]event{checked(1, refused), said(2, "physical app01 down: a")}, 3, "on down in: a",
 		},
-		"up does not overrule a check": {
+		"up does not override a failed check": {
 			[]event{checked(1, refused), said(2, "physical app01 up")}, 3, "on down in: connection refused",
 		},
-		"a check that is well does not overrule down": {
+		"a passed check does not override down": {
 			[]event{said(1, "physical app01 down: a"), checked(2, nil)}, 3, "on down in: a",
 		},
-		"a check says its last reason": {
+		"the last check's reason is shown": {
 			[]event{checked(1, refused), checked(2, errors.New("status 503"))}, 3, "on down in: status 503",
 		},
-		"a reason that steers a terminal is made harmless": {
+		"terminal escapes in a reason are sanitized": {
 			[]event{said(1, "physical app01 off: a\x1b[31m\nb")}, 2, "off up in: a [31m b",
 		},
-		"one that is too long is cut between letters": {
+		"a long reason is truncated at a character boundary": {
 			[]event{said(1, "physical app01 off: "+strings.Repeat("ö", 40))}, 2, "off up in: " + strings.Repeat("ö", 32),
 		},
 	} {
@@ -109,7 +109,7 @@ func TestSince(t *testing.T) {
 			t.Errorf("%s: since %v, want %v", when, got, want)
 		}
 	}
-	check("nothing was said", at(1), time.Time{})
+	check("without updates", at(1), time.Time{})
 	s.must(t, at(2), say("physical app01 off: a"))
 	check("off", at(3), at(2))
 	s.must(t, at(4), say("physical app01 off: b"))
@@ -128,10 +128,10 @@ func TestEachFarmHasItsOwnEntry(t *testing.T) {
 	s.Check("reports", "nobody", errors.New("refused"), start)
 	now := start.Add(15 * time.Second)
 	for at, want := range map[[2]string]string{
-		{"reports", "app01"}: "on down out: refused", // ten seconds, as the farm has it
-		{"reports", "app02"}: "on up in",             // thirty of its own
-		{"jobs", "app01"}:    "on up in",             // none, and another URL, so that the check says nothing of it
-		{"jobs", "app02"}:    "on up in",             // not listed there
+		{"reports", "app01"}: "on down out: refused", // the farm's ten seconds apply
+		{"reports", "app02"}: "on up in",             // its own thirty seconds apply
+		{"jobs", "app01"}:    "on up in",             // no expect_update; the check is for another URL
+		{"jobs", "app02"}:    "on up in",             // not in this farm
 	} {
 		if got := s.stands(at[0], at[1], now); got != want {
 			t.Errorf("%v: %s, want %s", at, got, want)
@@ -164,14 +164,14 @@ func TestFilledStatisticsNeverChange(t *testing.T) {
 	before := s.filled("reports", "app01", start).Stats
 	again := s.filled("jobs", "app01", start).Stats
 	if &before[0] != &again[0] {
-		t.Error("what has not changed was copied")
+		t.Error("unchanged statistics were copied")
 	}
 	s.must(t, start.Add(1), push("app01", "load", 2.0, "idle", 3.0))
 	if before[0].Value != 1 || len(before) != 1 {
-		t.Errorf("what was given away has changed to %v", before)
+		t.Errorf("statistics that were already returned changed to %v", before)
 	}
 	if got := s.has("app01", start.Add(1)); got != "idle=3 load=2" {
-		t.Errorf("it has %q", got)
+		t.Errorf("got %q, want idle=3 load=2", got)
 	}
 }
 
@@ -199,10 +199,10 @@ func TestChangedSignalsOnlyRelevantChanges(t *testing.T) {
 		{"a state", func() { s.must(t, start, say("physical app01 off")) }, true},
 		{"the same state", func() { s.must(t, start, say("physical app01 off")) }, false},
 		{"a statistic", func() { s.must(t, start, push("app01", "load", 1.0)) }, true},
-		{"a refused update", func() { _ = s.Update(start, "", []node.Update{push("app01", "a b", 1.0)}) }, false},
+		{"a rejected update", func() { _ = s.Update(start, "", []node.Update{push("app01", "a b", 1.0)}) }, false},
 		{"a check", func() { s.Check("reports", "app02", errors.New("refused"), start) }, true},
-		{"a check that is well, as before", func() { s.Check("reports", "app01", nil, start) }, false},
-		{"another file", func() { s.SetLayout(twoFarms(), start) }, true},
+		{"a check that passes again", func() { s.Check("reports", "app01", nil, start) }, false},
+		{"a new layout", func() { s.SetLayout(twoFarms(), start) }, true},
 	} {
 		tc.do()
 		if got := woken(s.Changed()); got != tc.want {

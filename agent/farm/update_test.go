@@ -27,49 +27,49 @@ func TestInvalidUpdateIsRejected(t *testing.T) {
 		updates []node.Update
 		want    string
 	}{
-		"of a physical that is not listed": {
+		"an unknown static server": {
 			[]node.Update{push("app09", "load", 1.0)}, `unknown physical "app09": the configuration file lists app01, app02`,
 		},
-		"of a farm that is not listed": {
+		"an unknown farm": {
 			[]node.Update{say("farm app01 off")}, `unknown farm "app01": the configuration file lists jobs, reports`,
 		},
-		"of a physical that is called as a farm": {
+		"a farm's name as a static server": {
 			[]node.Update{say("physical jobs off")}, `unknown physical "jobs": the configuration file lists app01, app02`,
 		},
-		"with a name that is made to be long": {
+		"an overlong name": {
 			[]node.Update{push(strings.Repeat("<", 9999))},
 			`unknown physical "` + strings.Repeat("<", 64) + `": the configuration file lists app01, app02`,
 		},
-		"with a number that is none": {
+		"NaN": {
 			value(math.NaN()), `update 1 (physical "app01"): statistic "load" must be a finite number`,
 		},
-		"with one without end": {
+		"an infinite value": {
 			value(math.Inf(1)), `update 1 (physical "app01"): statistic "load" must be a finite number`,
 		},
-		"with a negative one": {
+		"a negative value": {
 			value(-0.5), `update 1 (physical "app01"): statistic "load" is -0.5: must be 0 or greater`,
 		},
-		"with a name that holds newlines": {
+		"a name with newlines": {
 			called("a\nb"), `update 1 (physical "app01"): invalid statistic name "a\nb": ` + rule,
 		},
-		"with no name": {
+		"an empty name": {
 			called(""), `update 1 (physical "app01"): invalid statistic name "": ` + rule,
 		},
-		"with statistics of a farm": {
+		"statistics for a farm": {
 			[]node.Update{{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}},
 			`update 1 (farm "jobs"): a farm has no statistics: push them for its members`,
 		},
-		"that says nothing of a farm": {
+		"an empty farm update": {
 			[]node.Update{{Farm: true, Name: "jobs"}}, `update 1 (farm "jobs"): no state given: use on, off, up or down`,
 		},
-		"that has a farm drain": {
+		"draining a farm": {
 			[]node.Update{say("farm jobs drain")}, `update 1 (farm "jobs"): a farm cannot be drained: drain its members, or set it to off`,
 		},
-		"with a 65th statistic": {
+		"a 65th statistic": {
 			[]node.Update{{Name: "app01", Stats: numbered(0, 65)}},
 			`physical "app01" would have more than 64 statistics: push fewer names; a name that is not pushed for 1h0m0s frees its slot`,
 		},
-		"with a 65th in several updates": {
+		"a 65th statistic over several updates": {
 			[]node.Update{{Name: "app01", Stats: numbered(0, 40)}, {Name: "app01", Stats: numbered(30, 65)}},
 			`physical "app01" would have more than 64 statistics: push fewer names; a name that is not pushed for 1h0m0s frees its slot`,
 		},
@@ -83,13 +83,13 @@ func TestInvalidUpdateIsRejected(t *testing.T) {
 			}
 			again := strings.Replace(tc.want, "update 1", "update 4", 1)
 			if err := s.Update(start, "10.58.4.9", append(good, tc.updates...)); err == nil || err.Error() != again {
-				t.Errorf("behind three good ones: got  %v\nwant %s", err, again)
+				t.Errorf("after three valid updates: got  %v\nwant %s", err, again)
 			}
 			if got := s.stands("reports", "app02", start) + s.has("app02", start) + s.has("app01", start); got != "on up in" {
-				t.Errorf("something was taken of what was refused: %s", got)
+				t.Errorf("a rejected update was partly applied: %s", got)
 			}
 			if notes, _ := s.Notes(start); notes != nil {
-				t.Errorf("the others are told of what was refused")
+				t.Errorf("a rejected update was sent to other agents")
 			}
 		})
 	}
@@ -103,7 +103,7 @@ func TestUpdateErrorTypes(t *testing.T) {
 		t.Errorf("got %#v, want an UnknownError", err)
 	}
 	if !strings.HasSuffix(err.Error(), "app0030, app0031 and 8 more") {
-		t.Errorf("not all forty are to be read: %v", err)
+		t.Errorf("the list of 40 names is not truncated: %v", err)
 	}
 	var limit *LimitError
 	err = s.Update(start, "", []node.Update{{Name: "app0001", Stats: numbered(0, 65)}})
@@ -113,7 +113,7 @@ func TestUpdateErrorTypes(t *testing.T) {
 	empty := newStore(t, 1, Layout{})
 	if err := empty.Update(start, "", []node.Update{push("app01")}); err == nil ||
 		err.Error() != `unknown physical "app01": the configuration file lists none` {
-		t.Errorf("of an empty file: %v", err)
+		t.Errorf("unexpected error with an empty layout: %v", err)
 	}
 }
 
@@ -125,38 +125,38 @@ func TestStatistics(t *testing.T) {
 		batches [][]node.Update
 		want    string
 	}{
-		"are told by name": {
+		"are listed by name": {
 			[][]node.Update{{push("app01", "load", 0.5, "a.b-c_D", 7.0)}}, "a.b-c_D=7 load=0.5",
 		},
 		"stay until they are pushed again": {
 			[][]node.Update{{push("app01", "load", 0.5)}, {push("app01", "idle", 1.0)}}, "idle=1 load=0.5",
 		},
-		"are replaced by the younger": {
+		"are replaced by newer values": {
 			[][]node.Update{aged("load", 1, time.Second), aged("load", 2, 0)}, "load=2",
 		},
-		"not by the older": {
+		"are not replaced by older values": {
 			[][]node.Update{aged("load", 2, 0), aged("load", 1, time.Second)}, "load=2",
 		},
-		"of one update, the last of a name counts": {[][]node.Update{{push("app01", "load", 1.0, "load", 2.0)}}, "load=2"},
-		"of one batch, the last update counts": {
+		"the last value in an update wins": {[][]node.Update{{push("app01", "load", 1.0, "load", 2.0)}}, "load=2"},
+		"the last update in a batch wins": {
 			[][]node.Update{{push("app01", "load", 1.0), push("app01", "load", 3.0)}}, "load=3",
 		},
-		"of a later time than now are of now": {
+		"future timestamps are clamped to now": {
 			[][]node.Update{aged("load", 1, -time.Hour), aged("load", 2, 0)}, "load=2",
 		},
-		"of minus zero are zero": {
+		"minus zero becomes zero": {
 			[][]node.Update{{push("app01", "load", math.Copysign(0, -1))}}, "load=0",
 		},
-		"come with a state in one update": {
+		"can accompany a state in one update": {
 			[][]node.Update{{{Name: "app01", Off: new(true), Stats: stats("load", 1.0)}}}, "load=1",
 		},
-		"there is room for 64": {
+		"up to 64 are stored": {
 			[][]node.Update{{{Name: "app01", Stats: numbered(0, 64)}}, {push("app01", "n000", 5.0)}}, "n000=5",
 		},
-		"those that are an hour old make room": {
+		"hour-old statistics are evicted": {
 			[][]node.Update{old(numbered(0, 64)), {push("app01", "load", 5.0)}}, "load=5",
 		},
-		"even if they are pushed once more just then": {
+		"a fresh value survives the eviction": {
 			[][]node.Update{old(numbered(0, 64)), {push("app01", "load", 5.0, "n000", 0.0)}}, "load=5 n000=0",
 		},
 	} {
@@ -183,7 +183,7 @@ func old(all []node.Stat) []node.Update {
 func TestUpdatedIsTimeOfNewestStatistic(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	if got := s.filled("reports", "app02", start).Updated; !got.IsZero() {
-		t.Errorf("before all statistics: %v", got)
+		t.Errorf("without statistics, Updated = %v, want zero", got)
 	}
 	s.must(t, start.Add(time.Minute), node.Update{Name: "app01", Stats: []node.Stat{
 		{Name: "a", At: start.Add(50 * time.Second)}, {Name: "b", At: start.Add(40 * time.Second)},
@@ -196,9 +196,9 @@ func TestUpdatedIsTimeOfNewestStatistic(t *testing.T) {
 	exchange(t, start.Add(time.Minute), time.Second, s, other)
 	p, q := s.filled("reports", "app01", start), other.filled("reports", "app01", start)
 	if len(p.Stats) != 3 || !p.Updated.Equal(q.Updated) || !p.Updated.Equal(start.Add(50*time.Second)) {
-		t.Errorf("%d statistics, updated %v here and %v at another agent", len(p.Stats), p.Updated, q.Updated)
+		t.Errorf("got %d statistics, updated at %v here and %v on another agent; want 3 and start+50s", len(p.Stats), p.Updated, q.Updated)
 	}
 	if got := s.stands("reports", "app01", start.Add(time.Minute)); got != "on up out" {
-		t.Errorf("%s: statistics that are as old as expect_update do not have it in", got)
+		t.Errorf("got %s, want out once the statistics are as old as expect_update", got)
 	}
 }

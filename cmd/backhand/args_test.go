@@ -86,7 +86,7 @@ func TestShellCompletion(t *testing.T) {
 		"functions": "byLoad", "set -r why app1": "drain", "balance -f": "url", "completion": "fish", "check": "", "run -c": "",
 	} {
 		if got := completeArgs(t.Context(), strings.Fields(typed)); !slices.Contains(got, want) && (want != "" || got != nil) {
-			t.Errorf("behind %q: %q, want %q", typed, got, want)
+			t.Errorf("after %q: got %q, want %q", typed, got, want)
 		}
 	}
 	for _, name := range []string{"$(id)", "`id`", "a b", "-x", "a\n", "*", ""} {

@@ -22,7 +22,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// runs runs a command in the test.
+// runs runs a command in the test process.
 func runs(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -30,7 +30,7 @@ func runs(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
-// answering is an engine that always answers so, and keeps what it was asked last.
+// answering is a fake Athena API that sends a fixed response and records the last request.
 type answering struct {
 	*httptest.Server
 	asked, body, token string
@@ -56,7 +56,8 @@ func answers(t *testing.T, status int, kind, body string) *answering {
 
 const jsonKind = "application/json"
 
-// startEngine runs an agent with [athena] and returns its URL, and the file. more is the rest of that.
+// startEngine runs an agent with [athena] and returns its URL and configuration file. more is
+// appended to the configuration.
 func startEngine(t *testing.T, more string) (at, file string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -74,7 +75,7 @@ func startEngine(t *testing.T, more string) (at, file string) {
 	t.Cleanup(func() {
 		cancel()
 		if code := <-done; code != exitOK {
-			t.Errorf("the agent ended with %d:\n%s", code, log.String())
+			t.Errorf("the agent exited with %d:\n%s", code, log.String())
 		}
 	})
 	at = "http://" + address + "/athena"
@@ -118,36 +119,37 @@ func TestAthenaURLComesFromConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code, out, errs := runs(t, "balance", "jobs", "--config", file); code != 0 || out != "app01\n" || a.asked != "POST /ath/balance" {
-		t.Errorf("%d %q %q, asked %q", code, out, errs, a.asked)
+		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.asked)
 	}
-	// What the command line says goes before it.
+	// The command line takes precedence over the configuration.
 	if code, _, errs := runs(t, "balance", "jobs", "--config", file, "--engine", a.URL); code != 0 || a.asked != "POST /athena/balance" {
-		t.Errorf("%d %q, asked %q", code, errs, a.asked)
+		t.Errorf("got %d %q for the request %q", code, errs, a.asked)
 	}
 	code, _, errs := runs(t, "balance", "jobs", "--config", file+".not")
 	if code != exitError || !strings.Contains(errs, "find the engine: stat ") || !strings.Contains(errs, "--engine names it") {
-		t.Errorf("of a file that is not there: %d %q", code, errs)
+		t.Errorf("missing file: got %d %q, want a hint about --engine", code, errs)
 	}
 }
 
 func TestAthenaClientErrorMessages(t *testing.T) {
 	nobodyThere := "http://127.0.0.1:" + freePort(t)
 	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // before, the server does not see that the client has gone
+		// The server notices a disconnect only after reading the body.
+		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
 	}))
 	defer hangs.Close()
 	for _, tt := range []struct{ name, at, want string }{
-		{"nobody is there", nobodyThere, "no engine answers at " + nobodyThere + "/athena: does an agent run there"},
-		{"it takes too long", hangs.URL, "did not answer within 100ms"},
+		{"nothing listens", nobodyThere, "no engine answers at " + nobodyThere + "/athena: does an agent run there"},
+		{"a timeout", hangs.URL, "did not answer within 100ms"},
 		{"a web server", answers(t, 200, "text/html", "<html>").URL, "is no engine: 200 OK; --engine names another URL"},
 		{"a web server without that page", answers(t, 404, "text/html", "<html>").URL, "is no engine: 404 Not Found"},
-		{"one that sends us elsewhere", answers(t, 302, "text/plain", "").URL, "is no engine: 302 Found"},
-		{"an engine that refuses", answers(t, 404, jsonKind, `{"error":"there is no farm \"jobs\""}`).URL, `/athena: there is no farm "jobs"`},
-		{"one that wants a token", answers(t, 401, jsonKind, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
-		{"one that paints the terminal", answers(t, 400, jsonKind, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
-		{"one that says very much", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
-		{"one that never ends", answers(t, 200, jsonKind, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
+		{"a redirect", answers(t, 302, "text/plain", "").URL, "is no engine: 302 Found"},
+		{"an API error", answers(t, 404, jsonKind, `{"error":"there is no farm \"jobs\""}`).URL, `/athena: there is no farm "jobs"`},
+		{"a token is required", answers(t, 401, jsonKind, `{"error":"this needs a token"}`).URL, "this needs a token (--token-file names"},
+		{"terminal escapes in the error", answers(t, 400, jsonKind, `{"error":"\u001b[31mred"}`).URL, "/athena: \ufffd[31mred"},
+		{"a very long error", answers(t, 400, jsonKind, `{"error":"`+strings.Repeat("x", 3000)+`"}`).URL, strings.Repeat("x", 2000) + "..."},
+		{"an endless response", answers(t, 200, jsonKind, strings.Repeat(" ", maxAthenaResponseBytes+1)).URL, "the response is larger than 17825792 bytes"},
 		{"other JSON", answers(t, 200, jsonKind, `{"x":1}`).URL, "answers with other JSON than this program reads"},
 		{"fewer farms", answers(t, 200, jsonKind, `[]`).URL, "returned 0 farms, want 1"},
 	} {
@@ -164,7 +166,7 @@ func TestAthenaClientErrorMessages(t *testing.T) {
 	}
 }
 
-// paints is the address of somebody who answers with a head that is none, and would do something to a terminal.
+// paints returns the address of a server whose malformed response contains terminal escape codes.
 func paints(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -178,7 +180,7 @@ func paints(t *testing.T) string {
 			if err != nil {
 				return
 			}
-			_, _ = http.ReadRequest(bufio.NewReader(conn)) // closing before would be a reset
+			_, _ = http.ReadRequest(bufio.NewReader(conn)) // closing earlier would send a reset
 			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\n\x1b[2J\u009bno field\r\n\r\n")
 			conn.Close()
 		}
@@ -195,7 +197,7 @@ func named(t *testing.T, name string) string {
 	cert := bytes.ReplaceAll(original.Certificate().Raw, []byte("example.com"), []byte(name))
 	key := original.TLS.Certificates[0].PrivateKey
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
-	s.Config.ErrorLog = log.New(io.Discard, "", 0) // of clients that do not trust it
+	s.Config.ErrorLog = log.New(io.Discard, "", 0) // silence the handshake errors
 	s.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}}}
 	s.StartTLS()
 	t.Cleanup(s.Close)
@@ -205,8 +207,8 @@ func named(t *testing.T, name string) string {
 func TestRemoteEscapeCodesAreSanitized(t *testing.T) {
 	_, file := startEngine(t, "[[farm]]\nname = \"jobs\"\nmember = [ { name = \"app01\", url = \"http://127.0.0.1:1\" } ]\n")
 	for _, tt := range []struct{ name, at, says string }{
-		{"a head that is none", "http://" + paints(t), "malformed MIME header"},
-		{"a certificate of another name", named(t, "evil\x1b[2J.io"), "certificate is valid for evil"},
+		{"a malformed response", "http://" + paints(t), "malformed MIME header"},
+		{"a certificate for another name", named(t, "evil\x1b[2J.io"), "certificate is valid for evil"},
 	} {
 		for _, command := range []string{"balance jobs --engine " + tt.at, "mirror --config " + file + " " + tt.at + "/athena"} {
 			t.Run(tt.name+" to "+command[:7], func(t *testing.T) {
@@ -230,7 +232,7 @@ func TestTokenIsSentOnlyToAthenaURL(t *testing.T) {
 	moved := httptest.NewServer(http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect))
 	defer moved.Close()
 	if code, _, _ := runs(t, "balance", "jobs", "--engine", moved.URL, "--token-file", file); code != exitError || elsewhere.asked != "" {
-		t.Errorf("%d, and where it was sent to was asked %q", code, elsewhere.asked)
+		t.Errorf("got exit code %d, and the redirect target received %q; want an error and no request", code, elsewhere.asked)
 	}
 	a := answers(t, 200, "text/plain", "")
 	if code, _, errs := runs(t, "balance", "jobs", "--done", "app01", "--engine", a.URL, "--token-file", file); code != 0 || a.token != "Bearer "+secret {
@@ -241,7 +243,7 @@ func TestTokenIsSentOnlyToAthenaURL(t *testing.T) {
 	}
 	code, _, errs := runs(t, "balance", "jobs", "--engine", a.URL, "--token-file", file)
 	if code != exitError || !strings.Contains(errs, "lets other users read it") || strings.Contains(errs, secret) {
-		t.Errorf("of a file that is open: %d %q", code, errs)
+		t.Errorf("world-readable token file: got %d %q, want an error without the token", code, errs)
 	}
 }
 
@@ -271,8 +273,8 @@ func TestAthenaCommandUsageErrors(t *testing.T) {
 	}
 }
 
-// FuzzParseAthenaURL: what is taken for the URL of an engine can be asked, holds no secret, is read again as it is written, and does
-// nothing to a terminal.
+// FuzzParseAthenaURL checks that an accepted URL can be requested, contains no secret or terminal
+// escape code, and parses back to itself.
 func FuzzParseAthenaURL(f *testing.F) {
 	for _, text := range []string{
 		defaultAthenaURL, "https://front.example/ath/", "http://[fd00::1]:4446", "http://u:p@h/", "10.58.4.1:4446", "http:x",
@@ -288,7 +290,7 @@ func FuzzParseAthenaURL(f *testing.F) {
 			return
 		}
 		if again, err := parseAthenaURL(got); err != nil || again != got {
-			t.Errorf("%q is %q, and that %q, %v", text, got, again, err)
+			t.Errorf("%q parses as %q, which parses as %q, %v", text, got, again, err)
 		}
 		u, err := url.Parse(got + "/balance")
 		unsafe := func(r rune) bool { return r <= ' ' || r > '~' }
@@ -297,11 +299,11 @@ func FuzzParseAthenaURL(f *testing.F) {
 		}
 		if port := u.Port(); port != "" {
 			if n, err := net.LookupPort("tcp", port); err != nil || n == 0 {
-				t.Errorf("%q has the port %q", text, port)
+				t.Errorf("%q has the invalid port %q", text, port)
 			}
 		}
 		if !strings.HasSuffix(u.Path, "/balance") || strings.HasSuffix(u.Path, "//balance") {
-			t.Errorf("%q: balance is asked at %q", text, u.Path)
+			t.Errorf("%q: wrong balance path %q", text, u.Path)
 		}
 	})
 }

@@ -30,13 +30,13 @@ func TestBalanceRequestAndOutput(t *testing.T) {
 			`{"farm":["jobs"],"n":1,"explain":false}`, "app01 app02\n", "",
 		},
 		{
-			"as URLs, several, for somebody", 200, oneGiven + "]",
+			"several URLs for a client", 200, oneGiven + "]",
 			[]string{"jobs", "-n", "2", "--format", "url", "--client", "::1"},
 			0,
 			`{"farm":["jobs"],"n":2,"client":"::1","explain":false}`, "http://10.0.0.1:80 http://10.0.0.2:80\n", "",
 		},
 		{
-			"nobody of the second has a line without anything, so that each farm has one", 503, oneGiven + andNobody,
+			"a farm without members gets an empty line", 503, oneGiven + andNobody,
 			[]string{"jobs", "x"},
 			1,
 			`{"farm":["jobs","x"],"n":1,"explain":false}`, "app01 app02\n\n",
@@ -56,7 +56,7 @@ func TestBalanceRequestAndOutput(t *testing.T) {
 			`{"farm":["jobs"],"n":1,"explain":true}`, "a\n# byLoad a\n# \ufffdb\n", "",
 		},
 		{
-			"work that has ended", 200, "[]",
+			"finished work", 200, "[]",
 			[]string{"jobs", "--done", "app01", "--done", "app02"},
 			0,
 			`{"farm":["jobs"],"explain":false,"done":["app01","app02"]}`, "", "",
@@ -75,8 +75,8 @@ func TestBalanceRequestAndOutput(t *testing.T) {
 
 func TestSetSendsStateUpdate(t *testing.T) {
 	for _, tt := range []struct{ name, args, asked, body, out string }{
-		{"a physical off", "app01 off --reason disk", "POST /athena/update/phys", `{"h":"app01","state":"off","why":"disk"}`, "app01: off\n"},
-		{"one that drains", "app01 drain", "POST /athena/update/phys", `{"h":"app01","state":"drain"}`, "app01: drain\n"},
+		{"turn a static server off", "app01 off --reason disk", "POST /athena/update/phys", `{"h":"app01","state":"off","why":"disk"}`, "app01: off\n"},
+		{"drain a static server", "app01 drain", "POST /athena/update/phys", `{"h":"app01","state":"drain"}`, "app01: drain\n"},
 		{"several down", "app* down", "POST /athena/update/phys", `{"h":"app*","health":"down"}`, "app*: down\n"},
 		{"a farm", "jobs up --farm", "POST /athena/update/farm", `{"h":"jobs","health":"up"}`, "jobs: up\n"},
 	} {

@@ -56,7 +56,7 @@ func TestBansWithPacketLoss(t *testing.T) {
 	absent := start(2)
 	waitForBanned(true, fronts...)
 
-	// Once the hosts have heard of each other, the command alone delivers the change.
+	// Once the hosts have discovered each other, the command alone delivers the change.
 	lab.Eventually(t, time.Minute, func() error {
 		run(1, "unban", "--strict")
 		if err := checkBanned(false, fronts...); err != nil {

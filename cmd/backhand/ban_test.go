@@ -97,7 +97,8 @@ func TestBansSurviveUpgrade(t *testing.T) {
 	}
 }
 
-// startFail2ban runs a private server with the shipped files and one jail for the host's access log.
+// startFail2ban runs a private server with the shipped files and one jail for the host's access
+// log.
 func startFail2ban(h *installed, bantime string) (client func(args ...string), stop func()) {
 	dir := filepath.Join(h.dir, "fail2ban")
 	h.must(os.CopyFS(dir, os.DirFS("../../contrib/fail2ban")))

@@ -23,9 +23,9 @@ import (
 // chaosKind is a kind of request.
 type chaosKind struct {
 	name, method, path string
-	body               int  // bytes of the request's
-	chunked            bool // the request's body has no length
-	again              bool // it may run twice, and can be sent twice: it must not fail
+	body               int  // request body size in bytes
+	chunked            bool // the request has no Content-Length
+	again              bool // idempotent and replayable, so it must not fail
 }
 
 var chaosKinds = []chaosKind{
@@ -40,21 +40,21 @@ var chaosKinds = []chaosKind{
 	{"download, chunked", "GET", "/chunks?1048576", 0, false, true},
 }
 
-// chaosResult is what became of a request.
+// chaosResult is the outcome of a request.
 type chaosResult struct {
 	at, end time.Time
 	kind    *chaosKind
-	how     string // the client's way of asking
+	how     string // the kind of client
 	id      string
-	status  int    // 0: no head came
-	err     error  // why it did not go well; with a status: the body broke off
-	wrong   string // what must not be: a mix-up, or a truncation that looks complete
-	said    string // by the front, if it answered instead of a member
+	status  int    // 0 if no response headers arrived
+	err     error  // the failure; with a status, the body was cut off
+	wrong   string // a violation: a mix-up, or a truncation that looks complete
+	said    string // the load balancer's own response, if any
 }
 
 func (r *chaosResult) target() string { return r.kind.path + "&" + r.id }
 
-// chaosLoad asks the front for all kinds of things.
+// chaosLoad sends all kinds of requests to the load balancer.
 type chaosLoad struct {
 	host    *lab.Host
 	addr    string
@@ -75,7 +75,7 @@ func startChaosLoad(t *testing.T, h *lab.Host, addr string) *chaosLoad {
 	return l
 }
 
-// work asks for one thing after the other, 40 a second.
+// work sends requests sequentially, 40 per second.
 func (l *chaosLoad) work(ctx context.Context, worker int) {
 	ask := &chaosClient{load: l, how: "kept"}
 	switch worker % 4 {
@@ -103,21 +103,21 @@ func (l *chaosLoad) work(ctx context.Context, worker int) {
 	}
 }
 
-// finish stops the load and returns what became of all.
+// finish stops the load and returns all results.
 func (l *chaosLoad) finish() []chaosResult {
 	l.stop()
 	l.wait.Wait()
 	return l.results
 }
 
-// chaosClient asks, over connections of its own. It never asks twice by itself: the front would not be blamed for what it
-// loses.
+// chaosClient sends requests on its own connections. It never retries, because that would hide
+// requests that the load balancer loses.
 type chaosClient struct {
 	load *chaosLoad
 	how  string
-	conn net.Conn // nil: none yet
+	conn net.Conn // nil until the first request
 	r    *bufio.Reader
-	h2   *http.Transport // nil: HTTP/1
+	h2   *http.Transport // nil for HTTP/1
 }
 
 func (c *chaosClient) close() {
@@ -197,7 +197,7 @@ func (c *chaosClient) ask(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// chaosReader waits for the end of the request before it takes the response for ended.
+// chaosReader waits until the request has been sent before it reports the end of the response.
 type chaosReader struct {
 	io.ReadCloser
 	wrote chan error
@@ -205,20 +205,20 @@ type chaosReader struct {
 
 func (b *chaosReader) Close() error { return errors.Join(b.ReadCloser.Close(), <-b.wrote) }
 
-// check returns what is wrong with a response that a member gave.
+// check describes what is wrong with a member's response, if anything.
 func (c *chaosClient) check(r *chaosResult, res *http.Response, sent, got []byte) string {
 	if want := digest([]byte(r.kind.method), []byte(r.target()), sent); res.Header.Get("X-Request") != want {
-		return fmt.Sprintf("the response is to another request, or to a part of it: %v", res.Header)
+		return fmt.Sprintf("the response is for another or a partial request: %v", res.Header)
 	}
 	if r.err != nil || r.kind.method == http.MethodHead {
-		return "" // truncated, and seen to be
+		return "" // truncated, and the client can tell
 	}
 	sum := res.Header.Get("X-Content")
 	if sum == "" {
 		sum = res.Trailer.Get("X-Content")
 	}
 	if sum != digest(got) {
-		return fmt.Sprintf("a body of %d bytes is taken for complete, or is another's: trailers %v, it begins with %.60q", len(got), res.Trailer, got)
+		return fmt.Sprintf("a body of %d bytes wrongly looks complete, or is for another request: trailers %v, it begins with %.60q", len(got), res.Trailer, got)
 	}
 	if !bytes.HasPrefix(got, []byte("this is for request "+r.id+"\n")) {
 		return fmt.Sprintf("the body is for another request: it begins with %.60q", got)
@@ -226,14 +226,14 @@ func (c *chaosClient) check(r *chaosResult, res *http.Response, sent, got []byte
 	return ""
 }
 
-// chaosTunnel is an upgraded connection that talks five times a second.
+// chaosTunnel is an upgraded connection that exchanges five lines per second.
 type chaosTunnel struct {
 	label string       // of the origin at the other end
-	lines atomic.Int64 // that came back
+	lines atomic.Int64 // lines echoed so far
 	err   atomic.Pointer[error]
 }
 
-// openTunnels opens upgraded connections until each member holds one at least, or twenty.
+// openTunnels opens upgraded connections until each member has at least one, or there are twenty.
 func (l *chaosLoad) openTunnels(t *testing.T, labels int) []*chaosTunnel {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -250,7 +250,7 @@ func (l *chaosLoad) openTunnels(t *testing.T, labels int) []*chaosTunnel {
 		r := bufio.NewReader(c)
 		res, err := http.ReadResponse(r, nil)
 		if err != nil || res.StatusCode != http.StatusSwitchingProtocols {
-			t.Fatalf("no upgrade: %+v, %v", res, err)
+			t.Fatalf("the upgrade failed: %+v, %v", res, err)
 		}
 		label, err := r.ReadString('\n')
 		if err != nil {
@@ -276,7 +276,7 @@ func (w *chaosTunnel) talk(ctx context.Context, c net.Conn, r *bufio.Reader) {
 			line, err = r.ReadString('\n')
 		}
 		if err == nil && line != fmt.Sprintln(n) {
-			err = fmt.Errorf("it says %q, want %d", line, n)
+			err = fmt.Errorf("got %q, want %d", line, n)
 		}
 		if err != nil {
 			w.err.Store(&err)

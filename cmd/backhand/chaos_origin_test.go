@@ -15,12 +15,11 @@ import (
 	"testing"
 )
 
-// The environment of a process that is an origin: where it listens, what it calls itself, and where it writes what it
-// was asked.
+// These environment variables give an origin process its address, its name and its request log.
 const chaosOrigin, chaosLabel, chaosLog = "BACKHAND_CHAOS_ORIGIN", "BACKHAND_CHAOS_LABEL", "BACKHAND_CHAOS_LOG"
 
-// TestChaosOriginProcess is no test but the origin of one, which runs this binary again to have a process that can be
-// killed.
+// TestChaosOriginProcess is not a test. TestChaos runs this binary again with it, to get an origin
+// that can be killed.
 func TestChaosOriginProcess(t *testing.T) {
 	addr := os.Getenv(chaosOrigin)
 	if addr == "" {
@@ -34,13 +33,13 @@ func TestChaosOriginProcess(t *testing.T) {
 	t.Fatal(http.ListenAndServe(addr, chaosHandler(os.Getenv(chaosLabel), log)))
 }
 
-// chaosHandler notes each request before it does anything, and answers with checksums: X-Request of the request as it
-// came, X-Content of the response's body. Of "/long?n&id" that has n bytes, of "/chunks?n&id" too, without a length and
-// with the sum in a trailer.
+// chaosHandler first logs each request, and then responds with checksums: X-Request for the request
+// as received and X-Content for the response body. "/long?n&id" returns n bytes. "/chunks?n&id"
+// does too, but without a length and with the checksum in a trailer.
 func chaosHandler(label string, log io.Writer) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := r.Header.Get("X-Id")
-		if id != "" { // one write to a file that is appended to is not torn by others, nor lost by a kill
+		if id != "" { // a single append is atomic and survives a kill
 			_, _ = fmt.Fprintln(log, r.Method, id)
 		}
 		if r.Header.Get("Upgrade") != "" {
@@ -76,7 +75,7 @@ func chaosHandler(label string, log io.Writer) http.Handler {
 	})
 }
 
-// chaosTalk switches protocols, says who it is, and then every line back.
+// chaosTalk switches protocols, sends its name and then echoes every line.
 func chaosTalk(w http.ResponseWriter, label string) {
 	c, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -91,7 +90,7 @@ func chaosTalk(w http.ResponseWriter, label string) {
 	}
 }
 
-// chaosBody is different for each request, throughout.
+// chaosBody returns a body that differs between requests at every position.
 func chaosBody(id string, n int) []byte {
 	line := "this is for request " + id + "\n"
 	b := []byte(strings.Repeat(line, n/len(line)+1))

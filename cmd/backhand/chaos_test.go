@@ -19,14 +19,14 @@ import (
 	"backhand/status"
 )
 
-// chaos is a front and three members with an origin each, which trouble comes over while requests of all kinds go
-// through.
+// chaos is a load balancer and three members with one origin each. Faults are injected while all
+// kinds of requests pass through.
 type chaos struct {
 	*seedCluster
 	load    *chaosLoad
-	log     string // of what the origins were asked
+	log     string // the origins' request log
 	origins map[string]*lab.Process
-	rest    map[string]string // of the agents' files
+	rest    map[string]string // the rest of each agent's configuration
 	ended   []*lab.Process
 }
 
@@ -118,7 +118,7 @@ func (c *chaos) says(p *lab.Process, what string) {
 	}
 }
 
-// kill ends a process at once.
+// kill kills a process.
 func (c *chaos) kill(p *lab.Process) {
 	c.t.Helper()
 	if err := p.Signal(syscall.SIGKILL); err != nil {
@@ -135,7 +135,7 @@ func (c *chaos) pass(d time.Duration) {
 	}
 }
 
-// comesBack waits until the front sees the member up, and a little longer.
+// comesBack waits until the load balancer sees the member as up, and then a little longer.
 func (c *chaos) comesBack(h *lab.Host) {
 	c.t.Helper()
 	c.waitFor(c.t, map[string]status.State{h.Name: "up"})
@@ -185,7 +185,7 @@ func TestChaos(t *testing.T) {
 	c.lab.Heal(a.Number)
 	c.comesBack(a)
 
-	story.tells("the front is reloaded five times")
+	story.tells("the load balancer is reloaded five times")
 	for range 5 {
 		if err := c.agents[c.front.Name].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
@@ -200,15 +200,15 @@ func TestChaos(t *testing.T) {
 		c.startAgent(h)
 		c.comesBack(h)
 	}
-	story.tells("all is well")
+	story.tells("no fault")
 	c.pass(500 * time.Millisecond)
 	results := c.load.finish()
-	c.checkAgents() // which takes longer than the log
+	c.checkAgents() // this takes longer than flushing the log
 	c.checkResults(story, results)
 	c.checkRuns(results)
 }
 
-// chaosStory is what was done when.
+// chaosStory records which faults were injected when.
 type chaosStory struct {
 	t     *testing.T
 	at    []time.Time
@@ -219,7 +219,7 @@ func (s *chaosStory) tells(part string) {
 	s.at, s.parts = append(s.at, time.Now()), append(s.parts, part)
 }
 
-// during returns what was going on at a time.
+// during returns the fault that was active at a given time.
 func (s *chaosStory) during(at time.Time) string {
 	was := "before it began"
 	for i, from := range s.at {
@@ -230,8 +230,8 @@ func (s *chaosStory) during(at time.Time) string {
 	return was
 }
 
-// checkTunnels fails for upgraded connections that go through no process that was killed, and through no network that
-// was cut, and are not alive.
+// checkTunnels checks that upgraded connections are still alive, unless they pass through a killed
+// process or a cut network.
 func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
 	c.t.Helper()
 	through := 0
@@ -256,51 +256,52 @@ func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
 	}
 }
 
-// checkResults fails for each response that is another's, or complete by mistake, and for each request that failed and
-// should not have. Those that the budget did not let run again are counted apart: it is there so that they do not.
+// checkResults fails for each response that belongs to another request or wrongly looks complete,
+// and for each unexpected failure. Requests that the retry budget kept from being retried are
+// counted separately, because that is its purpose.
 func (c *chaos) checkResults(story *chaosStory, results []chaosResult) {
 	c.t.Helper()
 	counts, log := map[string]int{}, c.frontLog()
 	for i := range results {
 		r := &results[i]
-		outcome := "well"
+		outcome := "succeeded"
 		switch line := log[r.target()]; {
 		case r.wrong != "":
 			outcome = "WRONG"
 		case r.status == http.StatusOK && r.err != nil:
-			outcome = "broken off, and seen to be"
+			outcome = "visibly truncated"
 		case r.status == http.StatusOK:
 		case r.status == 0:
-			outcome = "FAILED WITHOUT AN ANSWER"
+			outcome = "FAILED WITHOUT A RESPONSE"
 		case !r.kind.again:
-			outcome = "not to be sent twice"
+			outcome = "not retryable"
 		case line.overBudget():
 			outcome = "over the budget"
 		default:
 			outcome = "FAILED"
 		}
 		if counts[outcome]++; counts[outcome] <= 10 && strings.ToUpper(outcome) == outcome {
-			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe front's log: %+v", outcome, r.kind.name, r.how, story.during(r.at),
+			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe load balancer's log: %+v", outcome, r.kind.name, r.how, story.during(r.at),
 				r.end.Sub(r.at).Round(time.Millisecond), r.status, r.said, r.err, r.wrong, log[r.target()])
 		}
 	}
 	c.t.Logf("%d requests in %v: %v", len(results), results[len(results)-1].end.Sub(results[0].at).Round(time.Second), counts)
-	if counts["well"] < 1000 {
-		c.t.Errorf("only %d requests went well: that is no load", counts["well"])
+	if counts["succeeded"] < 1000 {
+		c.t.Errorf("only %d requests succeeded, want at least 1000", counts["succeeded"])
 	}
 	if counts["over the budget"] > 30 {
-		c.t.Errorf("%d requests did not run again, since others did", counts["over the budget"])
+		c.t.Errorf("the retry budget prevented %d retries, want at most 30", counts["over the budget"])
 	}
 }
 
-// chaosLine is what the front logged of a request.
+// chaosLine is the load balancer's log entry for a request.
 type chaosLine struct {
 	Target, Member, Reason, Error string
 	Status, Attempts, Refusals    int
 }
 
-// overBudget reports whether the request might have run again, but for the budget: one member was asked, and did not
-// answer.
+// overBudget reports whether only the retry budget prevented a retry: one member was tried and did
+// not respond.
 func (l chaosLine) overBudget() bool {
 	return l.Attempts == 1 && (l.Reason == "silent" || l.Reason == "timeout" || l.Reason == "closed")
 }
@@ -322,7 +323,7 @@ func (c *chaos) frontLog() map[string]chaosLine {
 	return lines
 }
 
-// checkRuns fails for each request that ran twice and must not.
+// checkRuns fails for each non-idempotent request that ran twice.
 func (c *chaos) checkRuns(results []chaosResult) {
 	c.t.Helper()
 	text, err := os.ReadFile(c.log)
@@ -341,17 +342,17 @@ func (c *chaos) checkRuns(results []chaosResult) {
 		}
 	}
 	if len(harm) > 0 {
-		c.t.Errorf("%d requests ran twice that must not: %v", len(harm), harm[:min(len(harm), 10)])
+		c.t.Errorf("%d non-idempotent requests ran twice: %v", len(harm), harm[:min(len(harm), 10)])
 	}
 	for _, r := range results {
 		if r.status == http.StatusOK && ran[r.id] == 0 {
-			c.t.Errorf("%s (%s) was answered, and no origin was asked", r.id, r.kind.name)
+			c.t.Errorf("%s (%s) succeeded without reaching an origin", r.id, r.kind.name)
 		}
 	}
 	c.t.Logf("%d requests ran, %d of them twice", len(ran), twice)
 }
 
-// checkAgents waits until no agent has anything under way, and fails if one of them ever panicked.
+// checkAgents waits until no agent has requests in flight, and fails if any has panicked.
 func (c *chaos) checkAgents() {
 	c.t.Helper()
 	lab.Eventually(c.t, 10*time.Second, func() error {
@@ -362,7 +363,7 @@ func (c *chaos) checkAgents() {
 			}
 			for _, r := range v.Rows {
 				if r.Outstanding != 0 || r.Self && r.Service != nil && r.Service.InFlight != 0 {
-					return fmt.Errorf("%s has %d under way at %s, which says %+v", h.Name, r.Outstanding, r.Name, r.Service)
+					return fmt.Errorf("%s has %d requests in flight to %s, which reports %+v", h.Name, r.Outstanding, r.Name, r.Service)
 				}
 			}
 		}
@@ -379,7 +380,7 @@ func (c *chaos) checkAgents() {
 	}
 }
 
-// viewOf asks the agent at a host what it sees.
+// viewOf returns the view of the agent on a host.
 func viewOf(h *lab.Host) (v status.View, err error) {
 	client := &http.Client{Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}, Timeout: 5 * time.Second}
 	res, err := client.Get("http://" + h.Addr.String() + "/backhand/view.json")

@@ -22,8 +22,8 @@ import (
 	"backhand/status"
 )
 
-// seedCluster is the example that the project starts from, on hosts of their own: a pure balancer, Apache with mod_php on two hosts,
-// nginx on one, the agent on all four.
+// seedCluster is the project's original example on lab hosts: a dedicated load balancer, two hosts
+// with Apache and mod_php, and one with nginx. All four run the agent.
 type seedCluster struct {
 	t       *testing.T
 	lab     *lab.Lab
@@ -35,7 +35,7 @@ type seedCluster struct {
 	origins []*agenttest.Origin
 	agents  map[string]*lab.Process
 	files   map[string]string
-	gossip  string // more lines of [gossip]
+	gossip  string // additional [gossip] settings
 }
 
 func startSeedCluster(t *testing.T) *seedCluster {
@@ -47,8 +47,10 @@ func startSeedCluster(t *testing.T) *seedCluster {
 		agents:  map[string]*lab.Process{}, files: map[string]string{},
 	}
 	c.origins = []*agenttest.Origin{
-		agenttest.StartApache(t, c.members[0], site("")), // which sees the client's address in X-Forwarded-For
-		// The very lines that the README gives: mod_remoteip makes the address REMOTE_ADDR, and takes it out of the field.
+		// This one sees the client's address in X-Forwarded-For.
+		agenttest.StartApache(t, c.members[0], site("")),
+		// These are the README's lines. mod_remoteip moves the address from the header to
+		// REMOTE_ADDR.
 		agenttest.StartApache(t, c.members[1], site("RemoteIPHeader X-Forwarded-For\nRemoteIPInternalProxy 127.0.0.1\n")),
 		agenttest.StartNginx(t, c.members[2], site("set_real_ip_from 127.0.0.1;\nreal_ip_header X-Forwarded-For;\n")),
 	}
@@ -80,7 +82,8 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 
 func site(config string) agenttest.Site { return agenttest.Site{Config: config} }
 
-// start starts an agent at a host, with what is the same on all of them before the rest of its file.
+// start starts an agent on a host, with the common settings followed by the rest of its
+// configuration.
 func (c *seedCluster) start(t *testing.T, h *lab.Host, command, rest string) {
 	t.Helper()
 	file := filepath.Join(c.dir, h.Name+".toml")
@@ -108,12 +111,12 @@ accept = ["10.58.4.0/24"]
 	c.agents[h.Name], c.files[h.Name] = p, file
 }
 
-// client is a browser's place on the network: a host that has no agent.
+// client returns a client on a host that has no agent.
 func (c *seedCluster) client() *lab.Host { return c.visitor }
 
 func (c *seedCluster) url(path string) string { return "http://" + c.front.Addr.String() + path }
 
-// view asks the front what it sees.
+// view returns the load balancer's view.
 func (c *seedCluster) view(t *testing.T) (v status.View) {
 	t.Helper()
 	res, err := c.client().HTTPClient(t).Get(c.url("/backhand/view.json"))
@@ -131,7 +134,7 @@ func (c *seedCluster) view(t *testing.T) (v status.View) {
 	return v
 }
 
-// waitFor waits until the front sees these members in these states.
+// waitFor waits until the load balancer sees the members in the given states.
 func (c *seedCluster) waitFor(t *testing.T, want map[string]status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
@@ -143,14 +146,14 @@ func (c *seedCluster) waitFor(t *testing.T, want map[string]status.State) {
 		}
 		for name, state := range want {
 			if seen[name] != state {
-				return fmt.Errorf("the front sees %v, want %v", seen, want)
+				return fmt.Errorf("the load balancer sees %v, want %v", seen, want)
 			}
 		}
 		return nil
 	})
 }
 
-// load is a steady stream of requests of several methods, and what became of each.
+// load is a steady stream of requests with several methods, and their results.
 type loadRun struct {
 	mu      sync.Mutex
 	results []result
@@ -161,11 +164,12 @@ type loadRun struct {
 type result struct {
 	at     time.Time // when it was sent
 	method string
-	label  string // of the origin that answered
+	label  string // of the origin that responded
 	err    error
 }
 
-// startLoad sends requests from the client's host through the front, a few at a time, until it is stopped.
+// startLoad sends requests from the client's host through the load balancer, a few at a time, until
+// it is stopped.
 func (c *seedCluster) startLoad(t *testing.T, methods ...string) *loadRun {
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &loadRun{stop: cancel, done: make(chan struct{})}
@@ -173,7 +177,7 @@ func (c *seedCluster) startLoad(t *testing.T, methods ...string) *loadRun {
 	var wg sync.WaitGroup
 	for w := range 4 {
 		wg.Go(func() {
-			tick := time.NewTicker(20 * time.Millisecond) // 200 requests a second in all
+			tick := time.NewTicker(20 * time.Millisecond) // 200 requests per second in total
 			defer tick.Stop()
 			for i := w; ; i++ {
 				select {
@@ -226,7 +230,7 @@ func (l *loadRun) end() []result {
 	return l.results
 }
 
-// more waits until that many more requests were answered, which takes as long as it takes.
+// more waits until the given number of additional requests have finished.
 func (l *loadRun) more(t *testing.T, n int) {
 	t.Helper()
 	l.mu.Lock()
@@ -236,13 +240,14 @@ func (l *loadRun) more(t *testing.T, n int) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.results) < want {
-			return fmt.Errorf("%d of %d requests ended", len(l.results), want)
+			return fmt.Errorf("%d of %d requests finished", len(l.results), want)
 		}
 		return nil
 	})
 }
 
-// check fails the test for every request that failed since then, and returns how many each origin served.
+// check fails the test for every request that failed after the given time, and returns how many
+// each origin served.
 func check(t *testing.T, results []result, since time.Time) map[string]int {
 	t.Helper()
 	by, failed := map[string]int{}, 0
@@ -266,11 +271,11 @@ func check(t *testing.T, results []result, since time.Time) map[string]int {
 
 func TestSeedClusterOnRealHosts(t *testing.T) {
 	c := startSeedCluster(t)
-	t.Run("requests are spread over the three", c.spread)
+	t.Run("requests are spread over the three members", c.spread)
 	t.Run("a PHP page sees the client's address", c.clientAddress)
-	t.Run("nobody outside accept becomes a candidate, and is counted", c.foreigner)
+	t.Run("a host outside accept is counted but never becomes a candidate", c.foreigner)
 	t.Run("no request of any method fails when Apache is stopped on one of three", c.originStops)
-	t.Run("a member whose cable is pulled is out of the chain within byAge, and comes back by itself", c.cable)
+	t.Run("a disconnected member is dropped within byAge and returns automatically", c.cable)
 	t.Run("a draining member gets no new requests", c.drain)
 	t.Run("an agent that is asked to stop loses no request", c.leaves)
 }
@@ -281,7 +286,7 @@ func (c *seedCluster) spread(t *testing.T) {
 	by := check(t, l.end(), time.Time{})
 	for _, h := range c.members {
 		if by[h.Name] < 30 {
-			t.Errorf("%s served %d requests of 300; in all: %v", h.Name, by[h.Name], by)
+			t.Errorf("%s served %d of 300 requests, want at least 30; all: %v", h.Name, by[h.Name], by)
 		}
 	}
 }
@@ -294,7 +299,7 @@ func (c *seedCluster) clientAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Header.Set("X-Forwarded-For", "203.0.113.66") // a lie
+		req.Header.Set("X-Forwarded-For", "203.0.113.66") // spoofed
 		req.Host = "shop.example"
 		res, err := browser.Do(req)
 		if err != nil {
@@ -315,7 +320,7 @@ func (c *seedCluster) clientAddress(t *testing.T) {
 			t.Errorf("%s saw Host %q", a.Label, a.Host)
 		}
 		if seen[a.Label] = true; len(seen) < len(c.members) {
-			return fmt.Errorf("only %v have answered", seen)
+			return fmt.Errorf("only %v have responded", seen)
 		}
 		return nil
 	})
@@ -332,14 +337,15 @@ func (c *seedCluster) foreigner(t *testing.T) {
 		}
 		for _, r := range v.Rows {
 			if strings.HasPrefix(r.Address, foreign.Addr.String()) {
-				t.Errorf("the stranger has a row: %+v", r)
+				t.Errorf("the untrusted host has a row: %+v", r)
 			}
 		}
 		return nil
 	})
 }
 
-// startForeign starts an agent that is in the same cluster but for its address. It believes everybody.
+// startForeign starts an agent with the same cluster name but an address outside gossip.accept. It
+// accepts all hosts itself.
 func (c *seedCluster) startForeign(t *testing.T, h *lab.Host) {
 	file := filepath.Join(c.dir, "foreign.toml")
 	text := fmt.Sprintf(`cluster = "web"
@@ -384,7 +390,7 @@ func (c *seedCluster) originStops(t *testing.T) {
 	check(t, results, time.Time{})
 	after := slices.IndexFunc(results, func(r result) bool { return r.label == victim && r.at.After(stopped) })
 	if after < 0 {
-		t.Errorf("%s served nothing after it was back", victim)
+		t.Errorf("%s served nothing after it returned", victim)
 	}
 }
 
@@ -394,7 +400,7 @@ func (c *seedCluster) cable(t *testing.T) {
 	l.more(t, 100)
 	c.lab.Cut(victim.Number)
 	cut := time.Now()
-	// byAge 6, and a beat that was on its way.
+	// Allow for byAge 6, plus a beat in transit.
 	judged := cut.Add(7 * time.Second)
 	lab.Eventually(t, 10*time.Second, func() error {
 		if left := time.Until(judged); left > 0 {
@@ -417,7 +423,7 @@ func (c *seedCluster) cable(t *testing.T) {
 		}
 	}
 	if !slices.ContainsFunc(results, func(r result) bool { return r.label == victim.Name && r.at.After(healed) }) {
-		t.Errorf("%s served nothing after its cable was back", victim.Name)
+		t.Errorf("%s served nothing after it was reconnected", victim.Name)
 	}
 }
 
@@ -447,7 +453,7 @@ func (c *seedCluster) leaves(t *testing.T) {
 	check(t, l.end(), time.Time{})
 }
 
-// command runs a command of the program at a host, for the agent there.
+// command runs a backhand command for the agent on a host.
 func (c *seedCluster) command(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -495,7 +501,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 				return nil
 			}
 		}
-		return fmt.Errorf("the front does not see %s, or not its workers", h.Name)
+		return fmt.Errorf("the load balancer does not see %s or its workers", h.Name)
 	})
 	res, err := l.Host(3).HTTPClient(t).Get(c.url("/whoami.php"))
 	if err != nil {
@@ -506,6 +512,6 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		t.Fatal(err)
 	}
 	if a.Label != h.Name || a.RemoteAddr != l.Host(3).Addr.String() {
-		t.Errorf("answered by %q for %q, want %q for %q", a.Label, a.RemoteAddr, h.Name, l.Host(3).Addr)
+		t.Errorf("served by %q for %q, want %q for %q", a.Label, a.RemoteAddr, h.Name, l.Host(3).Addr)
 	}
 }

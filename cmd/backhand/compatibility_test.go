@@ -73,7 +73,7 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 	}
 }
 
-// versioned is an agent of one version, with an origin that says its name.
+// versioned is an agent of one version, with an origin that responds with its name.
 type versioned struct{ name, program, file, dir, url string }
 
 func startVersion(t *testing.T, program, name, group, gossip string) *versioned {
@@ -118,7 +118,7 @@ address = %[2]q
 	return v
 }
 
-// sees waits until the agent has the node in that state.
+// sees waits until the agent sees the node in the given state.
 func (v *versioned) sees(t *testing.T, name string, want status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
@@ -146,13 +146,14 @@ func (v *versioned) isAnsweredBy(t *testing.T, name string) {
 		}
 		defer res.Body.Close()
 		if body, err := io.ReadAll(res.Body); err != nil || string(body) != name {
-			return fmt.Errorf("the %s agent: %s, %q, %v; want an answer of %s", v.name, res.Status, body, err, name)
+			return fmt.Errorf("the %s agent: %s, %q, %v; want a response from %s", v.name, res.Status, body, err, name)
 		}
 		return nil
 	})
 }
 
-// hasRulesFor gives the agent rules of which the other knows nothing: that takes the hop all the same, and passes on the field alone.
+// hasRulesFor gives the agent rules that the other version does not know. The other agent still
+// accepts the hop and just passes the header on.
 func (v *versioned) hasRulesFor(t *testing.T, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
@@ -167,7 +168,7 @@ func (v *versioned) hasRulesFor(t *testing.T, other string) {
 	v.isAnsweredBy(t, other+"+GET")
 }
 
-// getsKeysAlone follows half of the advice that an agent without keys gives: on one host.
+// getsKeysAlone enables keys on only one host, although the agent's advice is to do so on all.
 func (v *versioned) getsKeysAlone(t *testing.T, keys, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)

@@ -404,7 +404,8 @@ func (c *deployCluster) deployBrokenVersion() {
 }
 
 func (c *deployCluster) deployWithBadNetwork() {
-	// The load balancers still hear both sides, so each side sees a farm that it could deploy to.
+	// The load balancers still get beats from both sides, so each side sees a farm that it could
+	// deploy to.
 	isolated := c.members[3]
 	for _, h := range c.members[:3] {
 		h.Shield(isolated.Addr)

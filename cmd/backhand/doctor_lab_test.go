@@ -22,7 +22,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// ward is three hosts: one for the doctor, and two with agents that have a key and let everybody look at their pages.
+// ward is a lab of three hosts. One runs doctor, and two run agents that have a key and a public
+// status page.
 type ward struct {
 	dir     string
 	program string
@@ -39,7 +40,7 @@ func startWard(t *testing.T, gossip string) *ward {
 	w := &ward{dir: t.TempDir(), program: agenttest.BuildAgent(t), lab: l, here: l.Host(1)}
 	w.keys = w.keyFile(t, "keys", wire.NewKey(1))
 	for _, h := range l.Hosts() {
-		// Without duplicate address detection, which would take a second.
+		// Disable duplicate address detection, which would take a second.
 		add := h.Command(t.Context(), "ip", "addr", "add", fmt.Sprintf("fd58:4::%d/64", h.Number), "dev", h.Dev, "nodad")
 		if out, err := add.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v: %s", add.Args, err, out)
@@ -51,7 +52,7 @@ func startWard(t *testing.T, gossip string) *ward {
 	return w
 }
 
-// startAgent starts one that ends with the test.
+// startAgent starts an agent that stops when the test ends.
 func (w *ward) startAgent(t *testing.T, h *lab.Host, gossip string) {
 	t.Helper()
 	p := h.Start(t, w.program, "run", "--config", w.file(t, h, "web", w.keys, gossip))
@@ -94,7 +95,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	return path
 }
 
-// doctor runs it on the first host, and returns what it says and its exit code.
+// doctor runs the command on the first host and returns its report and exit code.
 func (w *ward) doctor(t *testing.T, file string) (r doctor.Report, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -114,7 +115,7 @@ func (w *ward) doctor(t *testing.T, file string) (r doctor.Report, code int) {
 	return r, code
 }
 
-// nft runs a script at a host, and undoes it when the test ends.
+// nft runs an nftables script on a host and undoes it when the test ends.
 func (w *ward) nft(t *testing.T, h *lab.Host, rule string) {
 	t.Helper()
 	run := func(script string) {
@@ -126,7 +127,8 @@ func (w *ward) nft(t *testing.T, h *lab.Host, rule string) {
 	t.Cleanup(func() { run("delete table inet ward") })
 }
 
-// expect checks the exit code, which checks failed, and what the first of them says and does about it.
+// expect checks the exit code, the list of failed checks, and the first failure's message and
+// remedy.
 func expect(t *testing.T, r doctor.Report, code int, failed string, says ...string) {
 	t.Helper()
 	var names []string
@@ -143,7 +145,7 @@ func expect(t *testing.T, r doctor.Report, code int, failed string, says ...stri
 	}
 	var all strings.Builder
 	_ = r.WriteText(&all)
-	t.Logf("the doctor says:\n%s", &all)
+	t.Logf("doctor's report:\n%s", &all)
 	missing := false
 	for _, s := range says {
 		missing = missing || !strings.Contains(text+r.Verdict, s)
@@ -164,20 +166,20 @@ func doctorOfMulticast(t *testing.T) {
 	t.Run("healthy", w.healthy)
 	t.Run("firewalls", w.firewalls)
 	t.Run("keys", w.wrongKeys)
-	t.Run("the file", w.wrongFile)
+	t.Run("configuration problems", w.wrongFile)
 	t.Run("one-way", w.oneWay)
-	t.Run("this host", w.wrongHost)
+	t.Run("host problems", w.wrongHost)
 }
 
-// good is the file of the first host with nothing wrong in it.
+// good returns a valid configuration for the first host.
 func (w *ward) good(t *testing.T) string { return w.file(t, w.here, "web", w.keys, wardGossip) }
 
 func (w *ward) healthy(t *testing.T) {
-	t.Run("all is well, and no agent runs here", func(t *testing.T) {
+	t.Run("healthy, without a local agent", func(t *testing.T) {
 		r, code := w.doctor(t, w.good(t))
 		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
-	t.Run("all is well, and the agent runs", func(t *testing.T) {
+	t.Run("healthy, with a running agent", func(t *testing.T) {
 		w.startAgent(t, w.here, wardGossip)
 		r, code := w.doctor(t, w.good(t))
 		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
@@ -185,24 +187,24 @@ func (w *ward) healthy(t *testing.T) {
 }
 
 func (w *ward) firewalls(t *testing.T) {
-	t.Run("a firewall here drops UDP", func(t *testing.T) {
+	t.Run("a local firewall drops UDP", func(t *testing.T) {
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.good(t))
 		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
-	t.Run("a firewall here drops UDP, and the agent runs", func(t *testing.T) {
+	t.Run("a local firewall drops UDP, with a running agent", func(t *testing.T) {
 		w.startAgent(t, w.here, wardGossip)
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.good(t))
 		expect(t, r, code, "loopback", "a local firewall drops", "10.58.4.2 and 10.58.4.3 arrive on eth0")
 	})
-	t.Run("a firewall passes beats and no TCP", func(t *testing.T) {
+	t.Run("a firewall passes beats but not TCP", func(t *testing.T) {
 		w.nft(t, w.here, "ip saddr 10.58.4.2 tcp sport 80 drop")
 		if r, _ := w.doctor(t, w.good(t)); !strings.HasSuffix(r.Verdict, "requests were not tested.") {
 			t.Error(r.Verdict)
 		}
 	})
-	t.Run("a firewall here drops what one peer sends", func(t *testing.T) {
+	t.Run("a local firewall drops one peer's packets", func(t *testing.T) {
 		w.nft(t, w.here, "ip saddr 10.58.4.2 udp dport 4445 drop")
 		r, code := w.doctor(t, w.good(t))
 		expect(t, r, code, "firewall", "beats from 10.58.4.2 arrive on eth0, but a local firewall drops them")
@@ -214,7 +216,7 @@ func (w *ward) wrongKeys(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "other", wire.NewKey(1)), wardGossip))
 		expect(t, r, code, "keys", "beats from 10.58.4.2 and 10.58.4.3 are encrypted with a key 1 that differs")
 	})
-	t.Run("a key that is not held", func(t *testing.T) {
+	t.Run("an unknown key", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keyFile(t, "two", wire.NewKey(2)), wardGossip))
 		expect(t, r, code, "keys", "are encrypted with key 1, but this host has key 2")
 	})
@@ -226,7 +228,7 @@ func (w *ward) wrongFile(t *testing.T) {
 		expect(t, r, code, "cluster", "beats from 10.58.4.2 and 10.58.4.3 belong to another cluster",
 			`none belong to the configured cluster "wbe"`)
 	})
-	t.Run("a CIDR that drops everybody", func(t *testing.T) {
+	t.Run("a CIDR that excludes all peers", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(wardGossip, "10.58.4.0/24", "10.58.4.128/25", 1)))
 		expect(t, r, code, "accept", "beats from 10.58.4.2 and 10.58.4.3 are dropped because gossip.accept", `add "10.58.4.0/24"`)
 	})
@@ -239,7 +241,7 @@ func (w *ward) oneWay(t *testing.T) {
 }
 
 func (w *ward) wrongHost(t *testing.T) {
-	t.Run("another program has the port", func(t *testing.T) {
+	t.Run("another program holds the port", func(t *testing.T) {
 		var c net.PacketConn
 		if err := w.here.Do(func() (err error) {
 			c, err = net.ListenPacket("udp4", "0.0.0.0:4445")
@@ -270,25 +272,25 @@ func doctorOfPeers(t *testing.T) {
 	const peers = "peers = [\"10.58.4.1:4445\", \"10.58.4.2:4445\", \"10.58.4.3:4445\"]\naccept = [\"10.58.4.0/24\"]\n"
 	const members = "[gossip.memberlist]\njoin = [\"10.58.4.2:4446\"]\n"
 	w := startWard(t, peers+members)
-	t.Run("unicast, and no agent runs here", func(t *testing.T) {
+	t.Run("unicast, without a local agent", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
 		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
-	t.Run("unicast, and one peer is not there", func(t *testing.T) {
+	t.Run("unicast, with one peer missing", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, strings.Replace(peers, "[", `["10.58.4.9:4445", `, 1)))
 		expect(t, r, code, "answers", "no beats from 10.58.4.9:4445")
 	})
-	t.Run("unicast, and a firewall here drops UDP", func(t *testing.T) {
+	t.Run("unicast, and a local firewall drops UDP", func(t *testing.T) {
 		w.nft(t, w.here, "meta l4proto udp drop")
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
 		expect(t, r, code, "firewall", "beats from 10.58.4.2 and 10.58.4.3 arrive on eth0, but a local firewall drops them")
 	})
-	t.Run("unicast, and the agent runs", func(t *testing.T) {
+	t.Run("unicast, with a running agent", func(t *testing.T) {
 		w.startAgent(t, w.here, peers)
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, peers))
 		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
-	t.Run("memberlist, and the agent runs", func(t *testing.T) {
+	t.Run("memberlist, with a running agent", func(t *testing.T) {
 		const gossip = "accept = [\"10.58.4.0/24\"]\n" + members
 		w.startAgent(t, w.here, gossip)
 		lab.Eventually(t, 10*time.Second, func() error {
@@ -299,7 +301,7 @@ func doctorOfPeers(t *testing.T) {
 			return nil
 		})
 	})
-	t.Run("memberlist, and nobody listens at the seed", func(t *testing.T) {
+	t.Run("memberlist, with an unreachable seed", func(t *testing.T) {
 		gossip := "accept = [\"10.58.4.0/24\"]\n" + strings.Replace(members, ":4446", ":4", 1)
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
 		expect(t, r, code, "doors", "cannot connect to 10.58.4.2:4: connect: connection refused")
@@ -309,11 +311,11 @@ func doctorOfPeers(t *testing.T) {
 func doctorOfIPv6(t *testing.T) {
 	const gossip = "send = [\"[ff05::db8:4445]:4445,1\"]\naccept = [\"10.58.4.0/24\", \"fd58:4::/64\"]\n"
 	w := startWard(t, gossip)
-	t.Run("all is well", func(t *testing.T) {
+	t.Run("healthy", func(t *testing.T) {
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
 		expect(t, r, code, "", "All checks passed: this host receives beats from 2 peers, which also receive its beats.")
 	})
-	t.Run("a firewall here drops what others send", func(t *testing.T) {
+	t.Run("a local firewall drops the peers' packets", func(t *testing.T) {
 		w.nft(t, w.here, "ip6 saddr != ::1 iifname eth0 udp dport 4445 drop")
 		r, code := w.doctor(t, w.file(t, w.here, "web", w.keys, gossip))
 		expect(t, r, code, "loopback", "a local firewall drops", "fd58:4::2 and fd58:4::3 arrive on eth0 but are not delivered")

@@ -39,7 +39,7 @@ origin = "%[7]s"
 address = "%[3]s"
 `
 
-// obeying is agents on loopback that serve one farm.
+// obeying is a set of agents on loopback that serve one farm.
 type obeying struct {
 	t                           *testing.T
 	dir, cluster, group, origin string
@@ -68,7 +68,7 @@ func (s *obeying) start(i int, obey string) (a *agent.Agent, address string, sto
 	return a, address, stop
 }
 
-// try runs a command on a host. want matches its exit code, a blank, and all that it says.
+// try runs a command on a host. want must match its exit code, a space and its output.
 func (s *obeying) try(host int, line, want string) error {
 	var out strings.Builder
 	code := run(s.t.Context(), strings.Fields(fmt.Sprintf("backhand %s --config %s/%d.toml", line, s.dir, host)), &out, &out)
@@ -85,7 +85,7 @@ func (s *obeying) at(host int, line, want string) {
 	}
 }
 
-// sees waits until an agent knows the members so, in the order of their names.
+// sees waits until an agent sees the members in the given states, sorted by name.
 func (s *obeying) sees(a *agent.Agent, want ...string) {
 	s.t.Helper()
 	lab.Eventually(s.t, time.Minute, func() error {
@@ -110,7 +110,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	defer close(finish)
 	s := &obeying{t: t, dir: t.TempDir(), cluster: node.NewID().Short(), group: freePort(t), origin: origin.URL}
 	if run(t.Context(), []string{"backhand", "keygen", s.dir + "/keys"}, io.Discard, io.Discard) != 0 {
-		t.Fatal("no keys")
+		t.Fatal("keygen failed")
 	}
 	one, _, _ := s.start(1, `[]`)
 	two, _, stopTwo := s.start(2, `["drain"]`)
@@ -131,7 +131,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 		}
 	}()
 	<-arrived
-	lab.Eventually(t, time.Minute, func() error { // once a beat has told of it
+	lab.Eventually(t, time.Minute, func() error { // wait for a beat to announce it
 		return s.try(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
 	})
 	finish <- true
@@ -140,7 +140,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	lab.Eventually(t, time.Minute, func() error { return s.try(2, "events", `0 .*www3[^\n]*`+regexp.QuoteMeta(by)) })
 	for _, file := range []string{"/1.toml.log", "/3.toml.log"} {
 		if log, _ := os.ReadFile(s.dir + file); !strings.Contains(string(log), "by="+by+" reason=kernel") {
-			t.Errorf("%s does not say who and why:\n%s", file, log)
+			t.Errorf("%s lacks the author and reason:\n%s", file, log)
 		}
 	}
 
@@ -155,5 +155,5 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	s.at(1, "drain www2", `1 .*no response from`)
 	two, _, _ = s.start(2, `[]`)
 	s.sees(two, "draining "+by, "draining "+by+" disk", "up "+by)
-	s.at(3, "drain", `0 .*warning: no member of farm web`) // as ever, this host needs no --force
+	s.at(3, "drain", `0 .*warning: no member of farm web`) // the local host never needs --force
 }

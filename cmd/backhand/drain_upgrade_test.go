@@ -42,7 +42,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 	})
 	close(member.finish)
 	if got := <-response; got != "www2" {
-		t.Errorf("the response is %q", got)
+		t.Errorf("got response %q, want www2", got)
 	}
 	for _, h := range hosts {
 		h.do("drain", "--wait", "--timeout", "1m")

@@ -7,7 +7,7 @@ import (
 	"backhand/agent"
 )
 
-// What is explained is what clients send, letter by letter.
+// explain must use exactly the bytes that clients send.
 func TestSplitRequestURL(t *testing.T) {
 	for _, tc := range []struct{ url, method, host, target string }{
 		{"http://www.example.com/a/../b?c=d", "GET", "www.example.com", "/a/../b?c=d"},
@@ -35,7 +35,7 @@ func TestSplitRequestURL(t *testing.T) {
 	}
 }
 
-// Who reads why a member was chosen reads that it is down, too.
+// The explanation of why a member was chosen also says that it is down.
 func TestExplainedLastResort(t *testing.T) {
 	for action, want := range map[string]string{"": "", "forward": "", "any": "when_empty applied: any", "down": "may still work"} {
 		var b strings.Builder

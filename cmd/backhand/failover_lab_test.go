@@ -19,7 +19,8 @@ import (
 
 const sharedV4, sharedV6 = "10.58.4.100", "fd00:58:4::100"
 
-// twoBalancers is a lab: hosts 1 and 2 balance, 3 is a web server with an agent, 4 a client.
+// twoBalancers is a lab in which hosts 1 and 2 are load balancers, 3 is a web server with an agent
+// and 4 is a client.
 type twoBalancers struct {
 	*lab.Lab
 	t               *testing.T
@@ -27,13 +28,13 @@ type twoBalancers struct {
 	agents, keepers [4]*lab.Process
 }
 
-// manualBlock returns the block of that language as it stands in the manual.
+// manualBlock returns the manual's code block in the given language.
 func manualBlock(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/docs/" + page)
 	_, rest, found := strings.Cut(string(text), "```"+language+"\n")
 	if !found {
-		t.Fatalf("%s has no %s: %v", page, language, err)
+		t.Fatalf("%s has no %s code block: %v", page, language, err)
 	}
 	block, _, _ := strings.Cut(rest, "```")
 	return block
@@ -103,7 +104,7 @@ func (b *twoBalancers) keepalived(i int, address string) *lab.Process {
 	return b.Host(i).Start(b.t, "keepalived", "-nlGP", "-f", b.write(b.file(i, "conf"), recipe), "-p", b.file(i, "pid"), "-r", b.file(i, "vrrp"))
 }
 
-// signalAll signals a process with its children.
+// signalAll signals a process and its children.
 func signalAll(p *lab.Process, s syscall.Signal) { _ = syscall.Kill(-p.Pid(), s) }
 
 // get makes a request from the client, on a new connection.
@@ -118,7 +119,7 @@ func (b *twoBalancers) get(address string, within time.Duration) error {
 	_ = c.SetDeadline(time.Now().Add(within))
 	fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: www.example.com\r\nConnection: close\r\n\r\n")
 	if answer, err := io.ReadAll(c); !strings.HasSuffix(string(answer), "hello") {
-		return fmt.Errorf("%s answers %q, %v", address, answer, err)
+		return fmt.Errorf("%s returned %q, %v", address, answer, err)
 	}
 	return nil
 }
@@ -139,7 +140,8 @@ func (b *twoBalancers) holders(address string) (all []int) {
 	return all
 }
 
-// heldBy waits until that balancer alone, or with 0 either alone, has the address and serves there.
+// heldBy waits until only the given load balancer holds the address and serves on it. 0 means
+// either one.
 func (b *twoBalancers) heldBy(want int, address string) (holder int) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
@@ -179,7 +181,7 @@ func sharedAddressesMove(t *testing.T) {
 		b.heldBy(holder, sharedV4)
 		b.heldBy(holder, sharedV6)
 	}
-	// The client never asks a second time: it follows announcements, or is lost.
+	// The client never repeats its address lookup, so it depends on the announcements.
 	for _, table := range []string{"arp_cache", "ndisc_cache"} {
 		b.do(4, "ip", "ntable", "change", "name", table, "dev", "eth0", "delay_probe", "600000")
 	}
@@ -191,7 +193,7 @@ func sharedAddressesMove(t *testing.T) {
 	t.Log("the holder drains")
 	runs(t, "drain", "-c", b.file(1, "toml"))
 	both(2)
-	t.Log("the other one's keeper is killed: who drains is better than nobody")
+	t.Log("the other keeper is killed: a draining holder is better than none")
 	signalAll(b.keepers[2], syscall.SIGKILL)
 	both(1)
 	t.Log("a partition heals")
@@ -205,7 +207,7 @@ func sharedAddressesMove(t *testing.T) {
 	both(1)
 	b.keepers[1].Stop(t)
 	if left := b.holders(sharedV4); left != nil || b.keepers[1].ExitCode() != 0 {
-		t.Errorf("after a stop with code %d it is held by %v", b.keepers[1].ExitCode(), left)
+		t.Errorf("after a stop with exit code %d, the address is held by %v", b.keepers[1].ExitCode(), left)
 	}
 }
 
@@ -232,7 +234,7 @@ func addressInUseIsLeftAlone(t *testing.T) {
 	b.heldBy(2, sharedV4)
 	b.heldBy(2, sharedV6)
 	if strings.Contains(first.Output(), "acquired shared address") {
-		t.Error("the other balancer has taken one")
+		t.Error("the other load balancer acquired an address")
 	}
 }
 
@@ -246,7 +248,8 @@ func recipeForKeepalived(t *testing.T) {
 	b.heldBy(3-holder, sharedV4)
 }
 
-// byName starts the manual's name server, and returns who runs a command at the client that asks no other.
+// byName starts the manual's name server. It returns a function that runs a command on the client
+// with only that name server.
 func (b *twoBalancers) byName() func(command string) string {
 	dns := b.Host(3).Start(b.t, "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "--local=/example.com/", "--no-round-robin",
 		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "high-availability.md", "dnsmasq")))
@@ -276,6 +279,6 @@ func recipeOfARecords(t *testing.T) {
 	signalAll(first, syscall.SIGKILL)
 	<-first.Done()
 	if out := client("curl -sv www.example.com"); !strings.Contains(out, "refused") || !strings.Contains(out, "hello") {
-		t.Errorf("curl does not go on from the dead balancer to the other one:\n%s", out)
+		t.Errorf("curl does not fail over from the dead load balancer to the other:\n%s", out)
 	}
 }

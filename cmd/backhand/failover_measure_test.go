@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// longestGap starts a request every 20 ms while something happens, and returns the longest time without an answer.
+// longestGap starts a request every 20 ms during an event, and returns the longest time without a
+// response.
 func (b *twoBalancers) longestGap(address string, during func()) (gap time.Duration) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -44,7 +45,7 @@ func (b *twoBalancers) longestGap(address string, during func()) (gap time.Durat
 	return max(gap, end.Sub(last))
 }
 
-// TestMeasureFailover makes the table of contrib/docs/high-availability.md.
+// TestMeasureFailover measures the table in contrib/docs/high-availability.md.
 func TestMeasureFailover(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	for name, mishap := range map[string]func(b *twoBalancers, i int){
@@ -81,7 +82,8 @@ func TestMeasureFailover(t *testing.T) {
 					}
 				}
 				b.served(address)
-				time.Sleep(2*time.Second + rand.N(time.Second)) // at no fixed point of anybody's period
+				// Avoid a fixed phase in any timer's period.
+				time.Sleep(2*time.Second + rand.N(time.Second))
 				holder := b.heldBy(0, address)
 				measure := func(what string, do func(*twoBalancers, int)) {
 					gap := b.longestGap(address, func() { do(b, holder); time.Sleep(7 * time.Second) })
@@ -107,7 +109,8 @@ func TestMeasureYield(t *testing.T) {
 			t.Run(name+" "+family, func(t *testing.T) {
 				t.Parallel()
 				b := newBalancersWithPrivateNetwork(t, address)
-				time.Sleep(2*time.Second + rand.N(time.Second)) // at no fixed point of any period
+				// Avoid a fixed phase in any timer's period.
+				time.Sleep(2*time.Second + rand.N(time.Second))
 				gap := b.longestGap(address, func() { fault(b, 1); time.Sleep(7 * time.Second) })
 				t.Logf("%s, %s: gap %.2f s; host1 held it, now %v", name, family, gap.Seconds(), b.holders(address))
 			})
@@ -115,7 +118,7 @@ func TestMeasureYield(t *testing.T) {
 	}
 }
 
-// TestMeasureARecords makes the other table there.
+// TestMeasureARecords measures the other table on that page.
 func TestMeasureARecords(t *testing.T) {
 	lab.Need(t, "dnsmasq", "curl", "python3", "chromium")
 	for program, command := range map[string]string{
@@ -134,7 +137,7 @@ func TestMeasureARecords(t *testing.T) {
 			}
 			first := firstInDNS(client)
 			client(command)
-			measure("all well")
+			measure("no fault")
 			b.agents[first].Stop(t)
 			measure("refused")
 			b.do(first, "nft", "add table inet dead; add chain inet dead in { type filter hook input priority 0; policy drop; }")

@@ -69,7 +69,7 @@ func holderWithoutMembersYields(t *testing.T) {
 		"numgen inc mod 1000 >= 7 add @enough { arp saddr ip }")
 	lab.Eventually(t, time.Minute, func() error {
 		if probes() == 0 {
-			return errors.New("host 2 has sent too few probes of a host that cannot serve")
+			return errors.New("host 2 has sent too few probes while it cannot serve")
 		}
 		return nil
 	})

@@ -19,10 +19,10 @@ import (
 	"backhand/gossip/wire"
 )
 
-// faultGroup is where the cluster's beats go, see seedCluster.start.
+// faultGroup is the cluster's multicast group. See seedCluster.start.
 var faultGroup = &net.UDPAddr{IP: net.IPv4(239, 255, 221, 20), Port: 4445}
 
-// onGroup opens a socket at the host that hears the group and sends to it.
+// onGroup opens a socket on the host that receives from the group and sends to it.
 func onGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
 	t.Helper()
 	c, err := h.ListenPacket(t.Context(), "udp4", "0.0.0.0:4445")
@@ -44,7 +44,7 @@ func onGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
 	return p
 }
 
-// flood is somebody who sends what is no help.
+// flood is a sender of useless datagrams.
 type flood struct {
 	socket *ipv4.PacketConn
 	what   [][]byte
@@ -80,7 +80,7 @@ func (f *flood) begin() {
 				}
 				n, err := f.socket.WriteBatch(batch, 0)
 				if err != nil {
-					return // too few were sent, which is found out
+					return // the caller notices that too few were sent
 				}
 				f.sent.Add(int64(n))
 			}
@@ -93,7 +93,7 @@ func (f *flood) end() {
 	f.wait.Wait()
 }
 
-// beatsOf returns the first beats of so many nodes that are made up.
+// beatsOf returns the first beats of the given number of fake nodes.
 func (c *faultCluster) beatsOf(n int, at netip.Addr, keys *wire.Keyring) [][]byte {
 	c.t.Helper()
 	crowd := gossiptest.NewCrowd(n, 1<<32, "web", keys, at, "web", time.Now())
@@ -129,7 +129,7 @@ func (c *faultCluster) forgedBeats() *flood {
 	return c.newFlood(c.insider, c.beatsOf(2000, c.insider.Addr, c.ring(wire.NewKey(1))))
 }
 
-// replays sends what the cluster itself has said.
+// replays resends the cluster's own beats.
 func (c *faultCluster) replays() *flood {
 	f := c.newFlood(c.insider, nil)
 	for end := time.Now().Add(time.Second); time.Now().Before(end); {
@@ -138,12 +138,13 @@ func (c *faultCluster) replays() *flood {
 		}
 	}
 	if len(f.what) == 0 {
-		c.t.Fatal("the insider heard no beat in a second")
+		c.t.Fatal("the insider received no beat within a second")
 	}
 	return f
 }
 
-// hear returns a beat of the cluster, or nil if none comes until then, or what came was sent by the insider.
+// hear returns a beat from the cluster. It returns nil on a timeout, or if the insider sent the
+// beat.
 func (c *faultCluster) hear(p *ipv4.PacketConn, until time.Time) (b []byte, err error) {
 	if err := p.SetReadDeadline(until); err != nil {
 		return nil, err
@@ -172,7 +173,7 @@ func (c *faultCluster) garbage() *flood {
 	return c.newFlood(c.insider, all)
 }
 
-// faultCrowd is a number of nodes that beat once a second.
+// faultCrowd is a set of nodes that send one beat per second.
 type faultCrowd struct {
 	t      *testing.T
 	socket *ipv4.PacketConn
@@ -216,7 +217,7 @@ func (f *faultCrowd) end() {
 	f.wait.Wait()
 }
 
-// echo sends each beat that it hears again: at once, and twice later, when others came in between.
+// echo resends each beat that it receives: once immediately, and twice later, after newer beats.
 type echo struct {
 	c      *faultCluster
 	socket *ipv4.PacketConn
@@ -243,7 +244,7 @@ func (e *echo) begin() {
 					select {
 					case <-e.ctx.Done():
 					case <-time.After(later):
-						_, _ = e.socket.WriteTo(b, nil, faultGroup) // what gets lost is not missed
+						_, _ = e.socket.WriteTo(b, nil, faultGroup) // losses do not matter
 					}
 				})
 			}

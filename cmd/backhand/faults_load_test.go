@@ -14,22 +14,22 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// faultLoad asks for the same thing again and again, and notes who answered.
+// faultLoad repeats the same request and records which origin responded.
 type faultLoad struct {
 	stop    context.CancelFunc
 	wait    sync.WaitGroup
 	mu      sync.Mutex
 	results []faultResult
-	begun   [faultClients]time.Time // when each client made the request that it waits for; zero: it waits for none
+	begun   [faultClients]time.Time // start of each client's current request; zero if idle
 }
 
 type faultResult struct {
-	at    time.Time // when it was asked
-	label string    // of the origin that answered
+	at    time.Time // when it was sent
+	label string    // of the origin that responded
 	err   error
 }
 
-// Of 24 clients each asks every 75 ms: 320 requests a second.
+// Each of 24 clients sends a request every 75 ms, for 320 requests per second.
 const (
 	faultClients = 24
 	faultPause   = 75 * time.Millisecond
@@ -41,7 +41,8 @@ func startFaultLoad(t *testing.T, from *lab.Host, url string) *faultLoad {
 	t.Cleanup(func() { cancel(); l.wait.Wait() })
 	for i := range faultClients {
 		l.wait.Go(func() {
-			// Each has connections of its own, and so none that another one has broken.
+			// Each client has its own connections, so that it never gets one that another has
+			// broken.
 			client := &http.Client{Transport: &http.Transport{DialContext: from.Dial, DisableCompression: true}, Timeout: 20 * time.Second}
 			defer client.CloseIdleConnections()
 			tick := time.NewTicker(faultPause)
@@ -74,13 +75,13 @@ func (l *faultLoad) ends(client int, r faultResult) {
 	l.results = append(l.results, r)
 }
 
-// waits returns an error as long as a request that was made before is under way.
+// waits returns an error while a request that started before the given time is in flight.
 func (l *faultLoad) waits(before time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, at := range l.begun {
 		if !at.IsZero() && at.Before(before) {
-			return fmt.Errorf("a request waits since %v", time.Since(at))
+			return fmt.Errorf("a request has been waiting for %v", time.Since(at))
 		}
 	}
 	return nil
@@ -102,7 +103,7 @@ func faultRequest(client *http.Client, url string) faultResult {
 	return r
 }
 
-// faultSeen is what the load saw in some time.
+// faultSeen summarizes the load's results in an interval.
 type faultSeen struct {
 	requests int
 	failed   []faultResult
@@ -110,13 +111,13 @@ type faultSeen struct {
 	skipped  map[string]int       // longest run of requests that each member did not answer
 }
 
-// between says what became of the requests that were made in that time, all of which have ended.
+// between summarizes the requests that started in the interval. All must have finished.
 func (l *faultLoad) between(from, to time.Time) faultSeen {
 	s := faultSeen{last: map[string]time.Time{}, skipped: map[string]int{}}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := map[string]int{}    // s.requests at each member's previous response
-	for _, r := range l.results { // in the order in which they ended
+	for _, r := range l.results { // in order of completion
 		if r.at.Before(from) || r.at.After(to) {
 			continue
 		}
@@ -139,12 +140,12 @@ func (l *faultLoad) between(from, to time.Time) faultSeen {
 	return s
 }
 
-// finish ends the load, and fails if it was none.
+// finish stops the load, and fails if it made too few requests.
 func (l *faultLoad) finish(t *testing.T) {
 	t.Helper()
 	l.stop()
 	l.wait.Wait()
 	if len(l.results) < 1000 {
-		t.Errorf("only %d requests were made: that is no load", len(l.results))
+		t.Errorf("only %d requests were made, want at least 1000", len(l.results))
 	}
 }

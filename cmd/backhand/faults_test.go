@@ -22,11 +22,12 @@ import (
 	"backhand/status"
 )
 
-// faultBeat is the interval of the beats here, so that a test has time for many faults: six of them are byAge's limit.
+// faultBeat is a short beat interval, so that a test has time for many faults. byAge's limit is six
+// beats.
 const faultBeat = 250 * time.Millisecond
 
-// faultCluster is a front and three members with keys, under load, an insider whose address is believed but who has no
-// key, and a stranger from another network.
+// faultCluster is a load balancer and three members, with keys and under load. It also has an
+// insider, which has an accepted address but no key, and a host in another network.
 type faultCluster struct {
 	*seedCluster
 	keys     []wire.Key
@@ -34,7 +35,7 @@ type faultCluster struct {
 	stranger *lab.Host
 	load     *faultLoad
 	rest     map[string]string
-	rows     []string // of the table
+	rows     []string // of the result table
 }
 
 func startFaults(t *testing.T) *faultCluster {
@@ -78,7 +79,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	return c
 }
 
-// startLabelled starts an origin that says who it is.
+// startLabelled starts an origin that responds with its name.
 func startLabelled(t *testing.T, h *lab.Host, log string) *lab.Process {
 	t.Helper()
 	exe, err := os.Executable()
@@ -96,15 +97,15 @@ func startLabelled(t *testing.T, h *lab.Host, log string) *lab.Process {
 	return p
 }
 
-// fault is one thing that goes wrong.
+// fault describes one injected failure.
 type fault struct {
 	name  string
-	gone  []*lab.Host   // members that nobody is to be sent to as long as it lasts
-	after time.Duration // within which that must be noticed
+	gone  []*lab.Host   // members that must get no requests during the fault
+	after time.Duration // the deadline for noticing that
 	begin func()
 	lasts time.Duration
-	end   func() // nil: it ends by itself
-	nodes int    // that are heard beside those of the cluster
+	end   func() // nil if the fault ends by itself
+	nodes int    // nodes in addition to the cluster's own
 }
 
 func each(hosts []*lab.Host, do func(*lab.Host)) {
@@ -113,14 +114,15 @@ func each(hosts []*lab.Host, do func(*lab.Host)) {
 	}
 }
 
-// suffer lets one fault come over the cluster, and notes what it did to it.
+// suffer injects a fault and records its effect on the cluster.
 func (c *faultCluster) suffer(f fault) {
 	t := c.t
 	t.Helper()
 	cpu := c.cpu()
 	begin := time.Now()
 	f.begin()
-	slack := time.Since(begin) + 400*time.Millisecond // for the commands that make the fault, and for a busy machine
+	// Allow for the commands that inject the fault, and for a busy machine.
+	slack := time.Since(begin) + 400*time.Millisecond
 	select {
 	case <-time.After(time.Until(begin.Add(f.lasts))):
 	case <-t.Context().Done():
@@ -164,15 +166,15 @@ func (c *faultCluster) suffer(f fault) {
 	failed := append(seen.failed, after.failed...)
 	for i, r := range failed {
 		if i < 3 {
-			t.Errorf("%s: %v after it began a request failed: %v", f.name, r.at.Sub(begin).Round(time.Millisecond), r.err)
+			t.Errorf("%s: a request failed %v after the fault began: %v", f.name, r.at.Sub(begin).Round(time.Millisecond), r.err)
 		}
 	}
 	c.rows = append(c.rows, fmt.Sprintf("| %s | %d | %s | %d of %d | %d | %.0f %% |", f.name, 1+len(c.members)+f.nodes, noticed,
 		len(failed), seen.requests+after.requests, wrong, 100*used))
 }
 
-// maxSkipped is one second's worth of requests. Counting them instead of measuring the time keeps
-// a stalled machine from looking like a dropped member.
+// maxSkipped is one second's worth of requests. Counting them instead of measuring the time keeps a
+// stalled machine from looking like a dropped member.
 const maxSkipped = int(faultClients * time.Second / faultPause)
 
 func (c *faultCluster) accessLog() string { return filepath.Join(c.dir, "access.log") }
@@ -203,7 +205,7 @@ func (c *faultCluster) lastSlowRetry(from, to time.Time) (last time.Time) {
 	return last
 }
 
-// cpu returns the processor time that the front's agent has used.
+// cpu returns the CPU time that the load balancer's agent has used.
 func (c *faultCluster) cpu() time.Duration {
 	c.t.Helper()
 	return cpuOf(c.t, c.agents[c.front.Name])
@@ -225,13 +227,13 @@ func cpuOf(t *testing.T, p *lab.Process) time.Duration {
 	return time.Duration(user+system) * time.Second / 100 // USER_HZ
 }
 
-// table logs what was found.
+// table logs the results.
 func (c *faultCluster) table() {
 	c.t.Logf("beats every %v, byAge 6b:\n\n| fault | nodes | noticed after s | requests failed | wrongly dropped | CPU of the front |\n"+
 		"|---|---|---|---|---|---|\n%s\n", faultBeat, strings.Join(c.rows, "\n"))
 }
 
-// TestFaults has real agents in networks that fail in all the ways that networks and hosts do.
+// TestFaults subjects real agents to network and host failures.
 func TestFaults(t *testing.T) {
 	c := startFaults(t)
 	defer c.table()
@@ -251,21 +253,21 @@ func TestFaults(t *testing.T) {
 	})
 	echo := c.newEcho(c.insider)
 	c.suffer(fault{
-		name: "every beat comes three times, late and out of order", lasts: 3 * time.Second, begin: echo.begin, end: echo.end,
+		name: "every beat arrives three times, late and out of order", lasts: 3 * time.Second, begin: echo.begin, end: echo.end,
 	})
 	c.suffer(fault{
 		name: "one way: a member's beats get lost", gone: []*lab.Host{a}, after: silence, lasts: 3 * time.Second,
 		begin: func() { a.Mute("udp") }, end: a.Clear,
 	})
 	c.suffer(fault{
-		name: "one way: a member hears no beats", lasts: 3 * time.Second, begin: func() { a.Deafen("udp") }, end: a.Clear,
+		name: "one way: a member receives no beats", lasts: 3 * time.Second, begin: func() { a.Deafen("udp") }, end: a.Clear,
 	})
 	c.suffer(fault{
 		name: "a member's switch port goes down", gone: []*lab.Host{b}, after: silence, lasts: 3 * time.Second,
 		begin: func() { c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(b.Number) },
 	})
 	c.suffer(fault{
-		name: "a partition takes two of three members away", gone: []*lab.Host{a, b}, after: silence, lasts: 3 * time.Second,
+		name: "a partition isolates two of three members", gone: []*lab.Host{a, b}, after: silence, lasts: 3 * time.Second,
 		begin: func() { c.lab.Cut(a.Number); c.lab.Cut(b.Number) }, end: func() { c.lab.Heal(a.Number); c.lab.Heal(b.Number) },
 	})
 	c.suffer(fault{
@@ -289,12 +291,13 @@ func TestFaults(t *testing.T) {
 	c.load.finish(t)
 }
 
-// TestFloods has somebody send 50,000 datagrams a second to a cluster that serves load, or as many as the machine can, and a
-// thousand nodes join it.
+// TestFloods sends 50,000 datagrams per second, or as many as the machine can, to a cluster under
+// load. Then 1,000 nodes join the cluster.
 func TestFloods(t *testing.T) {
 	c := startFaults(t)
 	defer c.table()
-	// The front gets all of it. That the others do too costs the machine more than it can do.
+	// Only the load balancer gets the flood. Delivering it to the other agents too would overload
+	// the machine.
 	shielded := append([]*lab.Host{c.visitor}, c.members...)
 	each(shielded, func(h *lab.Host) { h.Shield(c.insider.Addr); h.Shield(c.stranger.Addr) })
 	for _, f := range []struct {
@@ -302,30 +305,30 @@ func TestFloods(t *testing.T) {
 		kind func(*faultCluster) *flood
 	}{
 		{"beats from outside of gossip.accept", (*faultCluster).foreignBeats},
-		{"beats that are not sealed", (*faultCluster).unsealedBeats},
-		{"beats sealed with another key", (*faultCluster).forgedBeats},
-		{"beats that were heard before", (*faultCluster).replays},
+		{"unencrypted beats", (*faultCluster).unsealedBeats},
+		{"beats encrypted with another key", (*faultCluster).forgedBeats},
+		{"replayed beats", (*faultCluster).replays},
 		{"garbage", (*faultCluster).garbage},
 	} {
 		fl := f.kind(c)
 		c.suffer(fault{name: "a flood of " + f.name, lasts: 3 * time.Second, begin: fl.begin, end: fl.end})
 		sent := fl.sent.Load()
-		if sent < 6_000 { // a busy machine sends few; the row says how many
-			t.Errorf("%s: only %d were sent in 3 s: that is no flood", f.name, sent)
+		if sent < 6_000 { // a busy machine sends fewer; the table shows how many
+			t.Errorf("%s: only %d datagrams were sent in 3 s, want at least 6000", f.name, sent)
 		}
 		c.rows[len(c.rows)-1] += fmt.Sprintf(" %d datagrams a second |", sent/3)
 	}
 	each(shielded, (*lab.Host).Clear)
 	v := c.view(t)
 	if v.Nodes != 1+len(c.members) {
-		t.Errorf("the front knows %d nodes, want %d", v.Nodes, 1+len(c.members))
+		t.Errorf("the load balancer knows %d nodes, want %d", v.Nodes, 1+len(c.members))
 	}
 	crowd := c.crowd(1000)
 	crowd.begin()
 	defer crowd.end()
 	lab.Eventually(t, 10*time.Second, func() error {
 		if n := c.view(t).Nodes; n < 1000 {
-			return fmt.Errorf("the front knows %d nodes", n)
+			return fmt.Errorf("the load balancer knows %d nodes, want at least 1000", n)
 		}
 		return nil
 	})

@@ -19,11 +19,11 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// haproxy is a real HAProxy, as its CLI tells of it.
+// haproxy is a real HAProxy, which the test inspects through its CLI.
 type haproxy struct{ socket string }
 
-// The backends of the test's HAProxy, each with all members: as the manual writes it, with a line that has
-// no weight, and with an algorithm whose weights are fixed.
+// Each backend of the test's HAProxy has all members. The first follows the manual, the second has
+// server lines without a weight, and the third uses an algorithm with static weights.
 const (
 	byWeight = "web"    // on port 80
 	noWeight = "plain"  // on port 81
@@ -69,7 +69,7 @@ defaults
 	return p
 }
 
-// ask runs a command of the CLI.
+// ask runs a CLI command.
 func (p *haproxy) ask(command string) (string, error) {
 	conn, err := net.DialTimeout("unix", p.socket, 5*time.Second)
 	if err != nil {
@@ -84,10 +84,10 @@ func (p *haproxy) ask(command string) (string, error) {
 	return string(b), err
 }
 
-// server is what HAProxy makes of one: from "show servers state" and from the statistics that its page shows.
+// server is HAProxy's view of a server, from "show servers state" and from its statistics.
 type server struct {
 	weight, admin, op int    // op: 2 is running, 0 is stopped; admin: 8 is drained by force
-	status, agent     string // as on the page: "UP", "DRAIN", "DOWN (agent)"; and what the agent said last
+	status, agent     string // as on the statistics page: "UP", "DRAIN", "DOWN (agent)"; the agent's last reply
 }
 
 func (p *haproxy) server(backend, name string) (s server, err error) {
@@ -145,7 +145,7 @@ func (p *haproxy) stats(backend, name string, s *server) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("HAProxy knows no %s", name)
+	return fmt.Errorf("HAProxy has no server %s", name)
 }
 
 func (p *haproxy) until(t *testing.T, h *lab.Host, within time.Duration, what string, holds func(server) bool) {
@@ -169,7 +169,8 @@ var everywhere = []string{byWeight, noWeight, fixed}
 
 func takesRequests(s server) bool { return s.admin == 0 && s.op == 2 && s.weight > 0 }
 
-// holder is an origin that answers as agenttest's do, and holds what asks for /hold until it is let go.
+// holder is an origin that responds like agenttest's, but holds requests for /hold until they are
+// released.
 type holder struct {
 	release chan struct{}
 	entered chan struct{}
@@ -207,7 +208,7 @@ func startHolder(t *testing.T, h *lab.Host, addr string) *holder {
 	return o
 }
 
-// hold has as many requests under way at a host until they are let go.
+// hold keeps the given number of requests in flight on a host until they are released.
 func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
 	t.Helper()
 	client := c.visitor.HTTPClient(t)
@@ -227,15 +228,16 @@ func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
 	}
 }
 
-// steered is a HAProxy in front of two agents with 4 slots each.
+// steered is an HAProxy in front of two agents with 4 slots each.
 type steered struct {
 	*seedCluster
 	*haproxy
 	first, second *lab.Host
-	origin        *holder // of the first
+	origin        *holder // of the first member
 }
 
-// behindHAProxy starts them, with web servers at that address of their hosts.
+// behindHAProxy starts HAProxy and the agents. Each web server listens on the given address of its
+// host.
 func behindHAProxy(t *testing.T, command, webServer, rest string) *steered {
 	lab.Need(t, "root", "ip", "nft", "haproxy")
 	c := &steered{seedCluster: neighbourhood(t, 2)}
@@ -272,8 +274,8 @@ func steersHAProxy(t *testing.T) {
 	c := behindHAProxy(t, "run", webServer, "\n[[listen]]\naddress = \":80\"\n")
 	t.Run("the weight follows the load", c.weightFollows)
 	t.Run("drain and undrain", c.drainsThere)
-	restart := func() { startHolder(t, c.first, webServer) } // until the end of the whole test
-	t.Run("its origin dies", func(t *testing.T) { c.originDies(t, restart) })
+	restart := func() { startHolder(t, c.first, webServer) } // runs until the whole test ends
+	t.Run("the origin dies", func(t *testing.T) { c.originDies(t, restart) })
 	t.Run("the agent leaves", c.agentLeaves)
 }
 
@@ -284,13 +286,13 @@ func (c *steered) weightFollows(t *testing.T) {
 	c.origin.hold(t, c.seedCluster, c.first, 4) // all of its slots
 	c.until(t, c.first, 30*time.Second, "all slots busy", func(s server) bool { return s.weight == 100 && s.op == 2 })
 	if s, err := c.server(byWeight, c.second.Name); err != nil || s.weight != 250 {
-		t.Errorf("the idle one is %+v, %v", s, err)
+		t.Errorf("the idle server is %+v, %v, want weight 250", s, err)
 	}
 	if s, err := c.server(noWeight, c.first.Name); err != nil || !takesRequests(s) || s.weight != 1 {
-		t.Errorf("the busy one with a line without a weight is %+v, %v", s, err)
+		t.Errorf("the busy server without a configured weight is %+v, %v, want it up with weight 1", s, err)
 	}
 	if by := c.tally(t, c.url("/whoami.php"), 70); by[c.first.Name] == 0 || by[c.first.Name] > 25 || len(by) != 2 {
-		t.Errorf("of 70 requests each got %v, want 2 of 7 at the busy one", by)
+		t.Errorf("of 70 requests the members got %v, want 2 in 7 on the busy one", by)
 	}
 	close(c.origin.release)
 	c.until(t, c.first, 60*time.Second, "idle again", func(s server) bool { return s.weight >= 200 })
@@ -300,12 +302,12 @@ func (c *steered) drainsThere(t *testing.T) {
 	c.command(t, c.first, "drain")
 	c.untilIn(t, everywhere, c.first, 10*time.Second, "draining", func(s server) bool { return s.weight == 0 })
 	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
-		t.Errorf("while it drains, each got %v", by)
+		t.Errorf("during the drain, the members got %v, want all on the second", by)
 	}
 	c.command(t, c.first, "undrain")
 	c.untilIn(t, everywhere, c.first, 10*time.Second, "taken back", takesRequests)
 	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 {
-		t.Errorf("after that each got %v", by)
+		t.Errorf("after the drain, the members got %v, want some on the first", by)
 	}
 }
 
@@ -318,7 +320,7 @@ func (c *steered) originDies(t *testing.T, restart func()) {
 	c.until(t, c.first, 20*time.Second, "with its origin again", takesRequests)
 }
 
-// An agent through which requests come takes itself out before its port closes, so that none fails.
+// An agent that proxies requests takes itself out before it closes its port, so that none fails.
 func (c *steered) agentLeaves(t *testing.T) {
 	load := c.startLoad(t, http.MethodGet)
 	agent := c.agents[c.second.Name]
@@ -331,10 +333,10 @@ func (c *steered) agentLeaves(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := agent.Wait(ctx); err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("the agent exited with %v", err)
 	}
 	if by := c.tally(t, c.url("/whoami.php"), 10); by[c.first.Name] != 10 {
-		t.Errorf("without it, each got %v", by)
+		t.Errorf("after the agent left, the members got %v, want all on the first", by)
 	}
 	for _, r := range load.end() {
 		if r.err != nil {
@@ -344,14 +346,15 @@ func (c *steered) agentLeaves(t *testing.T) {
 	}
 }
 
-// HAProxy reaches these web servers without an agent in between. Whatever becomes of the agents, a healthy one stays in.
+// HAProxy connects to these web servers directly. A healthy one stays in whatever happens to the
+// agents.
 func leavesHealthyServersToHAProxy(t *testing.T) {
 	const webServer = "0.0.0.0:80"
 	c := behindHAProxy(t, "announce", webServer, "")
 	bothServe := func(what string) {
 		t.Helper()
 		if by := c.tally(t, c.url("/whoami.php"), 20); by[c.first.Name] == 0 || by[c.second.Name] == 0 || len(by) != 2 {
-			t.Errorf("%s, of 20 requests each got %v", what, by)
+			t.Errorf("%s: the members got %v of 20 requests, want some on each", what, by)
 		}
 	}
 	end := func(h *lab.Host, s os.Signal) {
@@ -363,7 +366,7 @@ func leavesHealthyServersToHAProxy(t *testing.T) {
 		select {
 		case <-agent.Done():
 		case <-time.After(20 * time.Second):
-			t.Fatalf("the agent at %s does not end", h.Name)
+			t.Fatalf("the agent on %s does not exit", h.Name)
 		}
 	}
 	bothServe("at first")
@@ -377,13 +380,13 @@ func leavesHealthyServersToHAProxy(t *testing.T) {
 		}
 	}
 
-	// What people have drained stays so, whoever stops meanwhile, until they take it back.
+	// A server that an operator drained stays drained until undrained, even if its agent stops.
 	c.startAgent(t, c.first, "announce", webServer, "")
 	c.command(t, c.first, "drain")
 	c.untilIn(t, everywhere, c.first, 10*time.Second, "drained", func(s server) bool { return s.weight == 0 })
 	end(c.first, os.Interrupt)
 	if by := c.tally(t, c.url("/whoami.php"), 20); by[c.second.Name] != 20 {
-		t.Errorf("drained and without an agent, each got %v", by)
+		t.Errorf("drained and without an agent: the members got %v, want all on the second", by)
 	}
 	c.startAgent(t, c.first, "announce", webServer, "")
 	c.command(t, c.first, "undrain")

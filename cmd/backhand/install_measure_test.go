@@ -18,7 +18,8 @@ import (
 
 var debian = flag.String("debian", "", "a `DIR` made by: debootstrap --include=systemd-sysv,dbus,nginx,apache2 bookworm DIR")
 
-// boot starts a clean Debian with systemd at the host, and returns who runs commands there. It needs systemd-nspawn.
+// boot starts a clean Debian with systemd on the host, and returns a function that runs commands
+// there. It needs systemd-nspawn.
 func boot(t *testing.T, h *lab.Host, bring string) func(script, input string) string {
 	scratch := t.TempDir()
 	cmd := exec.Command("unshare", "-m", "bash", "testdata/host/boot.sh", *debian, h.Name, h.Namespace)
@@ -39,7 +40,8 @@ func boot(t *testing.T, h *lab.Host, bring string) func(script, input string) st
 	}
 }
 
-// TestMeasureInstall goes from three clean hosts to a cluster that outlives a balancer, and through an upgrade.
+// TestMeasureInstall turns three clean hosts into a cluster that survives the loss of a load
+// balancer, and then upgrades it.
 func TestMeasureInstall(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(*debian, "etc/debian_version")); err != nil {
 		t.Fatalf("want -debian DIR: %v", err)

@@ -28,8 +28,9 @@ import (
 	"backhand/status"
 )
 
-// installed is a host on loopback with an origin, a file, and the program behind a link that can be turned. All processes that its
-// agents start are in their process groups, and end with the test.
+// installed is a host on loopback with an origin, a configuration file and a symlink to the binary
+// that can be switched. All processes that its agents start share their process groups, and end
+// with the test.
 type installed struct {
 	t               *testing.T
 	name            string
@@ -37,13 +38,13 @@ type installed struct {
 	program, file   string
 	addr, url       string
 	origin          *httptest.Server
-	entered, finish chan struct{} // of requests for /download and /slow
+	entered, finish chan struct{} // for requests to /download and /slow
 }
 
-// install makes one, with that text behind what every file has.
+// install creates a host whose configuration is the common settings followed by the given text.
 func install(t *testing.T, name, text string) *installed {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "backhand") // short: it is in the paths of Unix sockets
+	dir, err := os.MkdirTemp("", "backhand") // short, because Unix socket paths contain it
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,15 +65,16 @@ func install(t *testing.T, name, text string) *installed {
 	return h
 }
 
-// ownAddress returns one on loopback that nobody takes while an agent is away: a host of its own, and a port that the system does
-// not give out.
+// ownAddress returns a loopback address that stays free while an agent is down. It has a unique IP
+// address and a port outside the ephemeral range.
 func ownAddress() string {
 	return fmt.Sprintf("127.%d.%d.%d:%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254), 10000+rand.IntN(10000))
 }
 
 var largePage = make([]byte, 60<<10)
 
-// ServeHTTP is the origin. /download waits in the middle of its body, /slow before its head; /page is large, and takes a moment.
+// ServeHTTP implements the origin. /download pauses in the middle of its body, and /slow before its
+// headers. /page is large and takes a moment.
 func (h *installed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	if r.URL.Path == "/download" {
@@ -101,7 +103,8 @@ func (h *installed) must(err error) {
 	}
 }
 
-// write replaces the file. {host} stands for this one's address without the port, {dir} for its directory.
+// write replaces the configuration file. {host} is replaced by the host's IP address, and {dir} by
+// its directory.
 func (h *installed) write(text string) {
 	h.t.Helper()
 	host, _, _ := net.SplitHostPort(h.addr)
@@ -110,21 +113,22 @@ func (h *installed) write(text string) {
 	h.must(os.WriteFile(h.file, []byte(head+strings.NewReplacer("{host}", host, "{dir}", h.dir).Replace(text)), 0o600))
 }
 
-// link installs another program.
+// link installs another binary.
 func (h *installed) link(program string) {
 	h.t.Helper()
 	h.must(os.Symlink(program, h.program+".new"))
 	h.must(os.Rename(h.program+".new", h.program))
 }
 
-// launch starts the agent, after those commands of the shell and with those files. Stop signals its processes, and waits for the first.
+// launch starts the agent after the given shell commands and with the given open files. Stop
+// signals all its processes and waits for the first.
 func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	cmd := exec.Command("sh", "-ec", before+"\n"+`exec "$0" run --config "$1" >>"$2/log" 2>&1`, h.program, h.file, h.dir)
 	cmd.ExtraFiles, cmd.SysProcAttr = files, &syscall.SysProcAttr{Setpgid: true}
 	h.must(cmd.Start())
 	stop = func(s syscall.Signal) {
-		if cmd.ProcessState == nil { // until it is waited for, nobody else can have its id
+		if cmd.ProcessState == nil { // the PID cannot be reused until the process is waited for
 			_ = syscall.Kill(-cmd.Process.Pid, s)
 			_ = cmd.Wait()
 		}
@@ -133,7 +137,7 @@ func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.
 	return stop
 }
 
-// start is launch, and waits until the agent runs.
+// start is like launch, but waits until the agent is running.
 func (h *installed) start(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	starts := strings.Count(h.logged(), "msg=running")
@@ -157,7 +161,7 @@ func (h *installed) logged() string {
 	return string(text)
 }
 
-// pid returns the process that is the agent.
+// pid returns the PID of the current agent process.
 func (h *installed) pid() int {
 	h.t.Helper()
 	text, err := os.ReadFile(filepath.Join(h.state, "lock"))
@@ -167,7 +171,7 @@ func (h *installed) pid() int {
 	return pid
 }
 
-// processSays returns a line of a process's status, such as "State"; "" if it is gone.
+// processSays returns a field of a process's status, such as "State", or "" if the process is gone.
 func processSays(pid int, key string) string {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "\n"+key+":")
@@ -180,19 +184,19 @@ func hasEnded(pid int) bool {
 	return state == "" || state[0] == 'Z' && processSays(pid, "Threads") == "1"
 }
 
-// command runs one for this agent, and returns its exit code and all that it has printed.
+// command runs a command for this agent and returns its exit code and output.
 func (h *installed) command(args ...string) (int, string) {
 	var out bytes.Buffer
 	code := run(h.t.Context(), append(append([]string{"backhand"}, args...), "--state-dir", h.state), &out, &out)
 	return code, out.String()
 }
 
-// do is command for one that must go well.
+// do is like command, but the command must succeed.
 func (h *installed) do(args ...string) string {
 	h.t.Helper()
 	code, out := h.command(args...)
 	if code != exitOK {
-		h.t.Fatalf("%s: %v ends with %d: %s", h.name, args, code, out)
+		h.t.Fatalf("%s: %v exited with %d: %s", h.name, args, code, out)
 	}
 	return out
 }
@@ -215,7 +219,7 @@ func (h *installed) finds(kind string) bool {
 	return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool { return f.Kind == kind })
 }
 
-// sees waits until the agent has all of these in that state.
+// sees waits until the agent sees all the given hosts in the given state.
 func (h *installed) sees(want status.State, others ...*installed) {
 	h.t.Helper()
 	for _, o := range others {
@@ -227,7 +231,7 @@ func (h *installed) sees(want status.State, others ...*installed) {
 
 var onceClient = &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// bodyOK returns the body of a response that is a 200.
+// bodyOK returns the body of a response, whose status must be 200.
 func bodyOK(res *http.Response, err error) (string, error) {
 	if err != nil {
 		return "", err
@@ -247,7 +251,8 @@ func (h *installed) get(url string) string {
 	return body
 }
 
-// begin sends a request that nobody may repeat, and returns when it is at the origin of that host. Its answer comes later.
+// begin sends a non-idempotent request and returns once it has reached the given host's origin. The
+// response arrives later.
 func (h *installed) begin(path string, at *installed) <-chan string {
 	h.t.Helper()
 	answer := make(chan string, 1)
@@ -261,15 +266,16 @@ func (h *installed) begin(path string, at *installed) <-chan string {
 	select {
 	case <-at.entered:
 	case got := <-answer:
-		h.t.Fatalf("%s is answered at once: %s", path, got)
+		h.t.Fatalf("%s returned too early: %s", path, got)
 	}
 	return answer
 }
 
-// customers send POSTs, which nobody repeats, to each host: one keeps its connection, one makes a new one each time.
+// customers sends POSTs, which are never retried, to each host. One client reuses its connection,
+// and one opens a new one per request.
 type customers struct {
 	served, failed atomic.Int64
-	longest        atomic.Int64 // that one has waited, in ns
+	longest        atomic.Int64 // the longest wait, in ns
 	leave          func()
 }
 
@@ -303,7 +309,7 @@ func (c *customers) order(t *testing.T, client *http.Client, h *installed) {
 	}
 }
 
-// goOn waits until some more have been served.
+// goOn waits until more requests have been served.
 func (c *customers) goOn(h *installed) {
 	h.t.Helper()
 	want := c.served.Load() + 20

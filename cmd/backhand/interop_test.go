@@ -23,7 +23,7 @@ import (
 // apacheGroup is where Apache's hosts announce themselves in these tests.
 const apacheGroup = "239.0.1.1:27999"
 
-// neighbourhood is a lab with a front, members and a visitor, of which only some are agents.
+// neighbourhood is a lab with a load balancer, members and a visitor. Only some of them run agents.
 func neighbourhood(t *testing.T, members int) *seedCluster {
 	l := lab.New(t, members+2)
 	c := &seedCluster{
@@ -36,7 +36,8 @@ func neighbourhood(t *testing.T, members int) *seedCluster {
 	return c
 }
 
-// multicastRoute gives a host a route for what Apache sends and joins: it does not choose an interface itself.
+// multicastRoute adds a multicast route to a host, because Apache does not choose an interface
+// itself.
 func multicastRoute(t *testing.T, h *lab.Host) {
 	t.Helper()
 	if out, err := h.Command(t.Context(), "ip", "route", "add", "224.0.0.0/4", "dev", h.Dev).CombinedOutput(); err != nil {
@@ -54,7 +55,8 @@ func startHeartbeatApache(t *testing.T, h *lab.Host, config string) *agenttest.O
 	})
 }
 
-// whoami asks who answers at a URL, from the visitor's host; "" if the status is not 200.
+// whoami requests a URL from the visitor's host. It returns the server that responded, or "" if the
+// status is not 200.
 func (c *seedCluster) whoami(client *http.Client, url string) (label string, code int, err error) {
 	res, err := client.Get(url)
 	if err != nil {
@@ -68,7 +70,7 @@ func (c *seedCluster) whoami(client *http.Client, url string) (label string, cod
 	return a.Label, res.StatusCode, err
 }
 
-// tally asks n times who answers.
+// tally sends n requests and counts the responses by server.
 func (c *seedCluster) tally(t *testing.T, url string, n int) map[string]int {
 	t.Helper()
 	client := c.visitor.HTTPClient(t)
@@ -86,7 +88,7 @@ func (c *seedCluster) tally(t *testing.T, url string, n int) map[string]int {
 	return by
 }
 
-// rowsAt returns the rows of the front's page for an address and port.
+// rowsAt returns the rows of the load balancer's status page for an address and port.
 func (c *seedCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
 	t.Helper()
 	for _, r := range c.view(t).Rows {
@@ -97,8 +99,7 @@ func (c *seedCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
 	return out
 }
 
-// sideBySide runs tests at the same time, each in a lab of its own, where who is there mostly waits. It returns when all have
-// ended.
+// sideBySide runs tests concurrently and waits for them. Each has its own lab and is mostly idle.
 func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 	t.Helper()
 	t.Run("all", func(t *testing.T) {
@@ -111,7 +112,7 @@ func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 	})
 }
 
-// Agents beside real programs that are none.
+// These tests run agents together with real third-party servers.
 func TestInteropWithOtherServers(t *testing.T) {
 	sideBySide(t, map[string]func(*testing.T){
 		"HAProxy is steered": steersHAProxy, "HAProxy keeps healthy servers": leavesHealthyServersToHAProxy,
@@ -149,14 +150,14 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 			if len(rows) == 1 && holds(rows[0]) {
 				return nil
 			}
-			return fmt.Errorf("%s: the front sees %+v", what, rows)
+			return fmt.Errorf("%s: the load balancer sees %+v", what, rows)
 		})
 	}
-	wait("Apache is a member that nobody vouches for", func(r status.Row) bool {
+	wait("Apache is an untrusted member", func(r status.Row) bool {
 		return r.State == status.Up && r.Candidate && r.Untrusted && r.Name == h.Addr.String() && r.Service.Workers > 0
 	})
 	if by := c.tally(t, c.url("/whoami.php"), 20); by[h.Name] != 20 {
-		t.Errorf("of 20 requests it got %v", by)
+		t.Errorf("the members got %v, want all 20 requests on this host", by)
 	}
 
 	client := c.visitor.HTTPClient(t)
@@ -169,11 +170,11 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	}
 	wait("its busy workers show", func(r status.Row) bool { return r.Service.InFlight >= 3 })
 
-	t.Run("a silent one gets nothing any more", func(t *testing.T) {
+	t.Run("a silent host gets no more requests", func(t *testing.T) {
 		apache.Stop(t)
 		wait("it is stale", func(r status.Row) bool { return r.State == status.Stale })
 		if by := c.tally(t, c.url("/whoami.php"), 3); by["503"] != 3 {
-			t.Errorf("requests without a member end in %v", by)
+			t.Errorf("without a member: got %v, want three 503s", by)
 		}
 	})
 	t.Run("an agent on the host takes its place", func(t *testing.T) {
@@ -182,17 +183,18 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		c.start(t, h, "announce", fmt.Sprintf("[[serve]]\nfarm = \"web\"\norigin = \"http://%s\"\n", addr))
 		wait("the agent alone is listed", func(r status.Row) bool { return r.State == status.Up && !r.Untrusted && r.Name == h.Name })
 		if by := c.tally(t, c.url("/whoami.php"), 5); by[h.Name] != 5 {
-			t.Errorf("of 5 requests it got %v", by)
+			t.Errorf("the members got %v, want all 5 requests on this host", by)
 		}
 	})
 }
 
-// startHeartmonitorApache starts a real Apache that balances over the second and the first member by their heartbeats, below
-// /app/, as the manual has it, and returns the file in which mod_heartmonitor keeps them.
+// startHeartmonitorApache starts a real Apache as the manual describes. It balances /app/ over the
+// second and the first member by their heartbeats. It returns the file in which mod_heartmonitor
+// stores them.
 func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	t.Helper()
 	multicastRoute(t, h)
-	// Not t.TempDir: its parent is closed to the user that Apache runs as, which writes there.
+	// Apache's user must write here, but cannot enter the parent of t.TempDir.
 	dir, err := os.MkdirTemp("", "backhand-heartmonitor-")
 	if err != nil {
 		t.Fatal(err)
@@ -206,17 +208,17 @@ func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	for _, m := range []string{"proxy", "proxy_http", "slotmem_shm", "proxy_balancer", "heartmonitor", "lbmethod_heartbeat"} {
 		fmt.Fprintf(&conf, "LoadModule %s_module /usr/lib/apache2/modules/mod_%[1]s.so\n", m)
 	}
-	// 0 servers in shared memory: a file, which a test can read.
+	// With 0 servers in shared memory, Apache uses a file, which the test can read.
 	example := inManual(t, "apache", "lbmethod=heartbeat")
 	if !strings.Contains(example, "HeartbeatListen "+apacheGroup) {
-		t.Errorf("the manual has another group than %s:\n%s", apacheGroup, example)
+		t.Errorf("the manual does not use the group %s:\n%s", apacheGroup, example)
 	}
 	conf.WriteString(strings.Replace(example, "HeartbeatMaxServers 100", "HeartbeatMaxServers 0\nHeartbeatStorage "+storage, 1))
 	agenttest.StartApache(t, h, agenttest.Site{Addr: netip.AddrPortFrom(h.Addr, 80), Config: conf.String()})
 	return storage
 }
 
-// storedAs waits until mod_heartmonitor has written down what a host says of itself.
+// storedAs waits until mod_heartmonitor has stored a host's heartbeat.
 func storedAs(t *testing.T, storage string, h *lab.Host, want string) {
 	t.Helper()
 	lab.Eventually(t, 30*time.Second, func() error {
@@ -229,11 +231,12 @@ func storedAs(t *testing.T, storage string, h *lab.Host, want string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("mod_heartmonitor has not heard %q of %s; it has written:\n%s", want, h.Addr, text)
+		return fmt.Errorf("mod_heartmonitor has not stored %q for %s; its file has:\n%s", want, h.Addr, text)
 	})
 }
 
-// notHeardLately waits until mod_heartmonitor has written down that a host is silent for so long that it gets no requests.
+// notHeardLately waits until mod_heartmonitor has recorded that a host has been silent for too long
+// to get requests.
 func notHeardLately(t *testing.T, storage string, h *lab.Host) {
 	t.Helper()
 	lab.Eventually(t, 30*time.Second, func() error {
@@ -245,7 +248,7 @@ func notHeardLately(t *testing.T, storage string, h *lab.Host) {
 			_, seen, _ := strings.Cut(line, "&lastseen=")
 			seen, _, _ = strings.Cut(seen, "&")
 			if n, _ := strconv.Atoi(seen); strings.HasPrefix(line, h.Addr.String()+" ") && n < 10 {
-				return fmt.Errorf("mod_heartmonitor still hears %s:\n%s", h.Addr, text)
+				return fmt.Errorf("mod_heartmonitor still receives heartbeats from %s:\n%s", h.Addr, text)
 			}
 		}
 		return nil
@@ -256,9 +259,11 @@ func tellsModHeartmonitor(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx")
 	c := neighbourhood(t, 2)
 	ours, theirs := c.members[0], c.members[1]
-	// Real mod_heartbeat beside our announcement. With no busy worker its chooser takes a quarter of those that are ready.
+	// The real mod_heartbeat runs beside the agent's announcement. If no worker is busy, Apache's
+	// balancer counts a quarter of the ready workers.
 	startHeartbeatApache(t, theirs, "StartServers 16\nMinSpareServers 16\nMaxSpareServers 20\n")
-	storage := startHeartmonitorApache(t, c.front) // ours is the last one there, which gets requests with ready=0, too
+	// The agent is listed last, and the last server gets requests even with ready=0.
+	storage := startHeartmonitorApache(t, c.front)
 	agenttest.StartNginx(t, ours, site(""))
 	c.start(t, ours, "run", fmt.Sprintf(`
 [[serve]]
@@ -280,20 +285,21 @@ address = ":80"
 		return nil
 	})
 	storedAs(t, storage, ours, "ready=64&busy=0")
-	// 16 of 20 by what is ready: 64 to about 16, both quartered. Below a half would take a chance of 1 in 10^12.
+	// The ready workers are 64 to about 16, both quartered, so the agent's share is 16 of 20. The
+	// chance that it gets less than half is 1 in 10^12.
 	if by := c.tally(t, app, 100); by[ours.Name] < 50 || by[theirs.Name] == 0 || len(by) != 2 {
-		t.Errorf("of 100 requests each got %v", by)
+		t.Errorf("of 100 requests the members got %v, want at least 50 on the agent and some on Apache", by)
 	}
 
 	c.command(t, ours, "drain")
 	storedAs(t, storage, ours, "ready=0&busy=0")
 	notHeardLately(t, storage, ours)
 	if by := c.tally(t, app, 30); by[theirs.Name] != 30 {
-		t.Errorf("while this host drains, each got %v", by)
+		t.Errorf("during the drain, the members got %v, want all on Apache", by)
 	}
 	c.command(t, ours, "undrain")
 	storedAs(t, storage, ours, "ready=64&busy=0")
 	if by := c.tally(t, app, 30); by[ours.Name] == 0 {
-		t.Errorf("after that each got %v", by)
+		t.Errorf("after the drain, the members got %v, want some on the agent", by)
 	}
 }

@@ -19,8 +19,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// TestTenThousandNodes has one real agent hear ten thousand nodes, each of which beats once a second, five times as often as
-// agents in so large a cluster would. All is sealed. What it costs is logged; only that it works is judged.
+// TestTenThousandNodes sends one real agent the encrypted beats of 10,000 nodes. Each sends one per
+// second, five times as often as in a real cluster of that size. The test checks only that the
+// agent works, and logs the cost.
 func TestTenThousandNodes(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	const nodes, long = 10_000, 5 * time.Second
@@ -57,14 +58,14 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	var sent atomic.Int64
 	ended := make(chan error, 1)
 	go func() { ended <- beatEvenly(socket, all, nodes, stop, &sent) }()
-	lab.Eventually(t, 30*time.Second, func() error { // it knows all of them, and more is no news
+	lab.Eventually(t, 30*time.Second, func() error { // wait until the agent knows all nodes
 		if n := sent.Load(); n < 2*nodes {
 			return fmt.Errorf("only %d beats were sent", n)
 		}
 		return nil
 	})
 	cpu, before, begin := cpuOf(t, c.agents[front.Name]), sent.Load(), time.Now()
-	time.Sleep(long) // which is what is measured
+	time.Sleep(long) // the measured period
 	took := time.Since(begin).Seconds()
 	used, rate := (cpuOf(t, c.agents[front.Name])-cpu).Seconds()/took, float64(sent.Load()-before)/took
 	grown := residentOf(t, c.agents[front.Name]) - empty
@@ -73,21 +74,22 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	t.Logf("%d nodes, %.0f sealed beats a second: %.1f %% of a core with all that the agent does; %d KiB more, %.2f KiB a node",
+	t.Logf("%d nodes, %.0f encrypted beats per second: %.1f %% of a core for the whole agent; %d KiB more, %.2f KiB per node",
 		nodes, rate, 100*used, grown>>10, float64(grown)/1024/nodes)
 	if v.Nodes < nodes {
 		t.Errorf("the agent knows %d nodes, want %d and itself", v.Nodes, nodes)
 	}
 	if len(v.Rows) > nodes/10 {
-		t.Errorf("%d are listed one by one, want only those that the chain may choose", len(v.Rows))
+		t.Errorf("%d nodes are listed individually, want only those that the chain may choose", len(v.Rows))
 	}
 	r := faultRequest(crowd.HTTPClient(t), "http://"+front.Addr.String()+"/")
-	if r.err == nil || !strings.Contains(r.err.Error(), "502") { // whoever is chosen is no more than a name
+	// The nodes have no servers behind them.
+	if r.err == nil || !strings.Contains(r.err.Error(), "502") {
 		t.Errorf("a request: %v, want 502 from a member that is none", r.err)
 	}
 }
 
-// beatEvenly sends the nodes' beats, each once a second, in steps of a millisecond, until stop is closed.
+// beatEvenly sends one beat per second for each node, spread over 1 ms steps, until stop is closed.
 func beatEvenly(socket *ipv4.PacketConn, all *gossiptest.Crowd, nodes int, stop chan struct{}, sent *atomic.Int64) error {
 	n := 0
 	begin := time.Now()
@@ -112,7 +114,7 @@ func beatEvenly(socket *ipv4.PacketConn, all *gossiptest.Crowd, nodes int, stop 
 	}
 }
 
-// residentOf returns the bytes of memory that the process holds.
+// residentOf returns the resident memory of a process in bytes.
 func residentOf(t *testing.T, p *lab.Process) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.Pid()))

@@ -122,7 +122,7 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 		for _, behavior := range []string{"stalled download", "stalled upload", "slow download", "slow upload", "idle events", "socket"} {
 			for _, http2 := range []bool{false, true} {
 				if http2 && behavior == "socket" {
-					continue // the library cannot
+					continue // the client library does not support this
 				}
 				farm, active := fmt.Sprint("f", len(scenarios)), new(atomic.Int64)
 				origin := httptest.NewServer(serveEndless(active))

@@ -20,7 +20,8 @@ import (
 	"backhand/status"
 )
 
-// cloud is two networks with a router between them, which passes on no multicast, and an agent on each host.
+// cloud is two networks joined by a router that does not forward multicast, with an agent on each
+// host.
 type cloud struct {
 	t       *testing.T
 	hosts   []*lab.Host // two in each network
@@ -54,7 +55,7 @@ func cloudName(h *lab.Host) string { return "www-" + h.Addr.String() }
 
 func (c *cloud) file(h *lab.Host) string { return filepath.Join(c.dir, cloudName(h)+".toml") }
 
-// write writes the file of a host, with more lines of [gossip.memberlist].
+// write writes a host's configuration, with additional [gossip.memberlist] settings.
 func (c *cloud) write(t *testing.T, h *lab.Host, more string) {
 	t.Helper()
 	text := fmt.Sprintf(`cluster = "web"
@@ -98,7 +99,7 @@ func (c *cloud) start(h *lab.Host) {
 	c.agents[h] = p
 }
 
-// allSee waits until the agents at these hosts all see one another in this state.
+// allSee waits until the agents on the hosts all see each other in the given state.
 func (c *cloud) allSee(t *testing.T, hosts []*lab.Host, state status.State) {
 	t.Helper()
 	for _, h := range hosts {
@@ -106,7 +107,8 @@ func (c *cloud) allSee(t *testing.T, hosts []*lab.Host, state status.State) {
 	}
 }
 
-// stay fails unless the agents at these hosts see one another up all the time: memberlist takes seconds to find somebody dead.
+// stay checks that the agents on the hosts keep seeing each other as up, because memberlist takes
+// seconds to declare a node dead.
 func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -118,11 +120,12 @@ func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	}
 }
 
-// In a cloud all agents find each other from one seed, with keys, and requests go over the router.
+// Without multicast, all agents find each other from one seed, using keys, and requests cross the
+// router.
 func TestMemberlistOverARouter(t *testing.T) {
 	c := startCloud(t)
 	seed, others, last := c.hosts[0], c.hosts[1:], c.hosts[3]
-	t.Run("requests go over the router", func(t *testing.T) {
+	t.Run("requests cross the router", func(t *testing.T) {
 		client, got := seed.HTTPClient(t), map[string]int{}
 		for range 200 {
 			res, err := client.Get("http://10.58.4.1/")
@@ -138,7 +141,7 @@ func TestMemberlistOverARouter(t *testing.T) {
 		}
 		for _, h := range others {
 			if got[cloudName(h)] == 0 {
-				t.Errorf("%s had none of the requests: %v", cloudName(h), got)
+				t.Errorf("%s got no requests: %v", cloudName(h), got)
 			}
 		}
 	})
@@ -154,13 +157,13 @@ func TestMemberlistOverARouter(t *testing.T) {
 		}
 		c.stay(t, c.hosts, 8*time.Second)
 	})
-	t.Run("the seed is gone, and nobody else goes with it", func(t *testing.T) {
+	t.Run("losing the seed affects no other node", func(t *testing.T) {
 		if err := c.agents[seed].Signal(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		_ = c.agents[seed].Wait(t.Context()) // it was killed
 		c.stay(t, others, 8*time.Second)
-		c.start(seed) // its own seed, which nobody told of the others
+		c.start(seed) // it is its own seed, so it does not know the others
 		c.allSee(t, c.hosts, status.Up)
 	})
 	t.Run("an agent that stops is out at once", func(t *testing.T) {
@@ -176,7 +179,7 @@ func TestMemberlistOverARouter(t *testing.T) {
 	})
 }
 
-// serveName answers every request at a host's port 8080 of loopback with that name.
+// serveName responds with the name to every request on a host's loopback port 8080.
 func serveName(t *testing.T, h *lab.Host, name string) {
 	t.Helper()
 	ln, err := h.Listen(t.Context(), "tcp", "127.0.0.1:8080")
@@ -188,7 +191,7 @@ func serveName(t *testing.T, h *lab.Host, name string) {
 	t.Cleanup(func() { s.Close() })
 }
 
-// sees returns an error unless the agent at a host sees the nodes of all these in this state.
+// sees returns an error unless the agent on a host sees all the given hosts in the given state.
 func sees(t *testing.T, h *lab.Host, want []*lab.Host, state status.State) error {
 	t.Helper()
 	res, err := h.HTTPClient(t).Get("http://" + h.Addr.String() + "/backhand/view.json")

@@ -20,8 +20,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// mirrorLab is two engines on hosts of their own, the first of which mirrors to the second, and a host that asks both. They are
-// clusters of their own: nothing goes from one to the other but HTTP.
+// mirrorLab has two agents on separate hosts, of which the first mirrors to the second, and a
+// client host. The agents are separate clusters and communicate only over HTTP.
 type mirrorLab struct {
 	t       *testing.T
 	expect  string
@@ -44,7 +44,7 @@ member = [
   { name = "app04", url = "http://10.58.4.24:8080" } ]
 `
 
-// newMirrorLab writes the files of both. expect is the expect_update of the farm.
+// newMirrorLab writes both configurations. expect is the farm's expect_update.
 func newMirrorLab(t *testing.T, expect string) *mirrorLab {
 	l := lab.New(t, 3)
 	m := &mirrorLab{
@@ -55,7 +55,8 @@ func newMirrorLab(t *testing.T, expect string) *mirrorLab {
 	return m
 }
 
-// write writes the file of a host; athena are keys of [athena], and more are tables.
+// write writes a host's configuration. athena has settings for [athena], and more has further
+// tables.
 func (m *mirrorLab) write(i int, athena, more string) {
 	m.t.Helper()
 	h := m.hosts[i]
@@ -73,7 +74,7 @@ func (m *mirrorLab) start(i int) {
 	m.logs(i, "running")
 }
 
-// kill ends an agent without a word.
+// kill stops an agent without a graceful shutdown.
 func (m *mirrorLab) kill(i int) {
 	m.t.Helper()
 	if err := m.runs[i].Signal(syscall.SIGKILL); err != nil {
@@ -81,7 +82,7 @@ func (m *mirrorLab) kill(i int) {
 	}
 	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
 	defer cancel()
-	_ = m.runs[i].Wait(ctx) // it ended by the signal
+	_ = m.runs[i].Wait(ctx) // the error is the signal
 }
 
 func (m *mirrorLab) logs(i int, text string) {
@@ -103,15 +104,15 @@ func (m *mirrorLab) ask(i int, path string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// tell tells an engine something.
+// tell sends an update to an agent.
 func (m *mirrorLab) tell(i int, update string) {
 	m.t.Helper()
 	if status, body, err := m.ask(i, update); err != nil || status != http.StatusOK {
-		m.t.Fatalf("%s is answered by %d %q, %v", update, status, body, err)
+		m.t.Fatalf("%s returned %d %q, %v, want 200", update, status, body, err)
 	}
 }
 
-// knows waits until an engine says so of all physicals.
+// knows waits until an agent reports the wanted states for all static servers.
 func (m *mirrorLab) knows(i int, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -119,7 +120,7 @@ func (m *mirrorLab) knows(i int, want string) {
 	})
 }
 
-// says returns an error unless an engine says so of all physicals.
+// says returns an error unless an agent reports the wanted states for all static servers.
 func (m *mirrorLab) says(i int, want string) error {
 	_, got, err := m.ask(i, "status/phys?E"+url.PathEscape(`f="%h %o %u %i %l\n"`))
 	if err == nil && got != want {
@@ -128,7 +129,7 @@ func (m *mirrorLab) says(i int, want string) error {
 	return err
 }
 
-// fed has the primary told so again and again, as programs do, until an engine says that of all physicals.
+// fed repeats an update to the primary, as programs do, until an agent reports the wanted states.
 func (m *mirrorLab) fed(i int, update, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -137,7 +138,7 @@ func (m *mirrorLab) fed(i int, update, want string) {
 	})
 }
 
-// chooses waits until an engine chooses from exactly these.
+// chooses waits until an agent chooses from exactly the given members.
 func (m *mirrorLab) chooses(i int, want ...string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -154,21 +155,23 @@ func (m *mirrorLab) chooses(i int, want ...string) {
 	})
 }
 
-// Check 19 of what is documented of mod_athena, and what mirroring is there for. Nobody pushes to the secondary, and expect_update
-// has passed there before anything is mirrored: that members are in there comes from the primary alone.
+// This tests the purpose of mirroring, as mod_athena documents it. Nothing pushes to the secondary,
+// and its expect_update passes before mirroring starts, so members can be in there only because of
+// the primary.
 func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m := newMirrorLab(t, "3s")
 	m.start(0)
-	m.logs(0, "connection refused") // the target is away
+	m.logs(0, "connection refused") // the target is down
 	m.start(1)
 	const push = "update/phys?h=app01,load1=0.5;h=app02,load1=1.5;h=app03,load1=2.5;h=app04,load1=3.5"
 	m.tell(0, push)
 	m.tell(0, "update/phys?h=app02,o=off,r=disks;h=app03,u=down,r=net")
 
-	lab.Eventually(t, 10*time.Second, func() error { // it refuses, since mirroring is not enabled
+	// The target refuses, because mirroring is not enabled.
+	lab.Eventually(t, 10*time.Second, func() error {
 		_, got, err := m.ask(0, "status/engine?f=%M")
 		if err == nil && !strings.Contains(got, "status 403: mirroring is not enabled") {
-			err = fmt.Errorf("the primary says %q", got)
+			err = fmt.Errorf("the primary reports %q, want status 403", got)
 		}
 		return err
 	})
@@ -190,7 +193,7 @@ func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 		t.Error(err)
 	}
 
-	m.start(0) // it is back, with the states that it has kept, and learns nothing else from the target
+	m.start(0) // the primary returns with its saved states and learns nothing else from the target
 	m.tell(0, "update/phys?h=app02,o=on")
 	m.fed(1, strings.Replace(push, "3.5", "0", 1), "app01 on up in 0.5\napp02 on up in 1.5\napp03 on down in 2.5\napp04 on up in 0\n")
 	m.chooses(1, "app01", "app02", "app04")
@@ -207,10 +210,10 @@ func TestAthena19MirrorSurvivesTargetOutage(t *testing.T) {
 	m.kill(1)
 	m.tell(0, "update/phys?h=app01,o=on;h=app02,o=off,load1=1;h=app03,load1=2")
 	m.logs(0, "cannot send updates to the mirror target")
-	m.start(1) // with the states that it has kept: it is told everything, also what it has forgotten
+	m.start(1) // it has its saved states, and the full sync restores the rest
 	m.knows(1, "app01 on up in 0.5\napp02 off up in 1\napp03 on up in 2\napp04 on up in -\n")
 	m.logs(0, "mirroring works again")
 	if out := m.runs[0].Output(); strings.Count(out, "cannot send updates to the mirror target") > 1 {
-		t.Errorf("that it was away is logged more than once:\n%s", out)
+		t.Errorf("the outage is logged more than once:\n%s", out)
 	}
 }

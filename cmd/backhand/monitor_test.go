@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// member is one of the farm jobs that is well, unless these words say otherwise.
+// member returns a member of the farm jobs that is healthy unless the given words say otherwise.
 func member(name string, words ...string) memberState {
 	m := memberState{Name: name, Farm: "jobs", State: "on", Health: "up", Updates: "in", Eligible: true}
 	for _, w := range words {
@@ -43,53 +43,53 @@ func TestMonitorOutput(t *testing.T) {
 		code    int
 		says    string
 	}{
-		{"all is well", well, []memberState{member("a"), member("b")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 2 of 2 members can be chosen | 'jobs fit'=2;;;0;2 'jobs sick'=0;0;0;0;2
+		{"all healthy", well, []memberState{member("a"), member("b")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 2 of 2 members can be chosen | 'jobs fit'=2;;;0;2 'jobs sick'=0;0;0;0;2
 `},
-		{"down alarms", well, []memberState{member("a"), member("b", "down", "disk full")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
+		{"down raises an alarm", well, []memberState{member("a"), member("b", "down", "disk full")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs is down: disk full
 `},
-		{"out alarms", well, []memberState{member("a"), member("b", "out", "out: no statistics for 30 s")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
+		{"out raises an alarm", well, []memberState{member("a"), member("b", "out", "out: no statistics for 30 s")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs is out: no statistics for 30 s
 `},
-		{"off does not, nor does drain, whatever else befalls them", well, []memberState{member("a"), member("b", "off", "down"), member("c", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 3 members can be chosen, 2 off or draining | 'jobs fit'=1;;;0;3 'jobs sick'=0;0;0;0;3
+		{"off and drain raise no alarm, even if also down or out", well, []memberState{member("a"), member("b", "off", "down"), member("c", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 3 members can be chosen, 2 off or draining | 'jobs fit'=1;;;0;3 'jobs sick'=0;0;0;0;3
 `},
 		{"a member that cannot be chosen for another reason", well, []memberState{member("a"), member("b", "its clock is wrong")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2
 CRITICAL: b of farm jobs cannot be chosen: its clock is wrong
 `},
-		{"nobody is left, as operators want it", well, []memberState{member("a", "off")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"operators have taken out every member", well, []memberState{member("a", "off")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 all off: farm jobs, of which the only member is off or drains
 `},
-		{"the same of several, whatever else befalls them", well, []memberState{member("a", "off", "down"), member("b", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 2 off or draining | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
+		{"operators have taken out several members, some also unhealthy", well, []memberState{member("a", "off", "down"), member("b", "drain", "out")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 2 off or draining | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
 all off: farm jobs, of which all 2 members are off or drain
 `},
-		{"all but one are off, and that is tolerated to be sick", well, []memberState{member("a", "off"), member("b", "down")}, thresholds{1, 1}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 2 members can be chosen, 1 off or draining, 1 sick | 'jobs fit'=0;;;0;2 'jobs sick'=1;1;1;0;2
+		{"all but one are off, and that one is unhealthy within the threshold", well, []memberState{member("a", "off"), member("b", "down")}, thresholds{1, 1}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 2 members can be chosen, 1 off or draining, 1 sick | 'jobs fit'=0;;;0;2 'jobs sick'=1;1;1;0;2
 tolerated: b of farm jobs is down
 CRITICAL: farm jobs has nobody who can be chosen, of 2 members
 `},
-		{"all are off, and the farm was said to be down", farmState{Name: "jobs", State: "on", Health: "down", Reason: "fire"}, []memberState{member("a", "off")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"all are off, and the farm is set down", farmState{Name: "jobs", State: "on", Health: "down", Reason: "fire"}, []memberState{member("a", "off")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen, 1 off or draining | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 CRITICAL: farm jobs is down: fire
 `},
 		{"a farm without members", well, nil, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 0 members can be chosen | 'jobs fit'=0;;;0;0 'jobs sick'=0;0;0;0;0
 CRITICAL: farm jobs has nobody who can be chosen, of 0 members
 `},
-		{"a farm that is down; its members are not blamed for it", farmState{Name: "jobs", State: "on", Health: "down", Reason: "no database"}, []memberState{member("a", "its farm takes no requests")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
+		{"a farm that is down does not count against its members", farmState{Name: "jobs", State: "on", Health: "down", Reason: "no database"}, []memberState{member("a", "its farm takes no requests")}, thresholds{}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 0 of 1 member can be chosen | 'jobs fit'=0;;;0;1 'jobs sick'=0;0;0;0;1
 CRITICAL: farm jobs is down: no database
 `},
 		{"a farm that is off", farmState{Name: "jobs", State: "off", Health: "up"}, []memberState{member("a", "down"), member("b", "its farm takes no requests")}, thresholds{}, nagiosOK, `BACKHAND OK - 1 farm, 0 of 2 members can be chosen, 1 farm off | 'jobs fit'=0;;;0;2 'jobs sick'=0;0;0;0;2
 `},
-		{"as many as are tolerated", well, []memberState{member("a"), member("b", "down")}, thresholds{1, 2}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;1;2;0;2
+		{"at the threshold", well, []memberState{member("a"), member("b", "down")}, thresholds{1, 2}, nagiosOK, `BACKHAND OK - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;1;2;0;2
 tolerated: b of farm jobs is down
 `},
-		{"more than that", well, []memberState{member("a"), member("b", "down"), member("c", "out")}, thresholds{1, 2}, nagiosWarning, `BACKHAND WARNING - 1 farm, 1 of 3 members can be chosen, 2 sick | 'jobs fit'=1;;;0;3 'jobs sick'=2;1;2;0;3
+		{"above the threshold", well, []memberState{member("a"), member("b", "down"), member("c", "out")}, thresholds{1, 2}, nagiosWarning, `BACKHAND WARNING - 1 farm, 1 of 3 members can be chosen, 2 sick | 'jobs fit'=1;;;0;3 'jobs sick'=2;1;2;0;3
 WARNING: b of farm jobs is down
 WARNING: c of farm jobs is out: no statistics come
 `},
-		{"far more", well, []memberState{member("a"), member("b", "down"), member("c", "out"), member("d", "down")}, thresholds{1, 2}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 4 members can be chosen, 3 sick | 'jobs fit'=1;;;0;4 'jobs sick'=3;1;2;0;4
+		{"far above the threshold", well, []memberState{member("a"), member("b", "down"), member("c", "out"), member("d", "down")}, thresholds{1, 2}, nagiosCritical, `BACKHAND CRITICAL - 1 farm, 1 of 4 members can be chosen, 3 sick | 'jobs fit'=1;;;0;4 'jobs sick'=3;1;2;0;4
 CRITICAL: b of farm jobs is down
 CRITICAL: c of farm jobs is out: no statistics come
 CRITICAL: d of farm jobs is down
 `},
-		{"names and reasons that would be data, or paint the terminal", well, []memberState{member("a"), member("b|\x1b[2J", "down", "x | 'y'=1\n")}, thresholds{}, nagiosCritical, "BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2\n" +
+		{"names and reasons with performance data or terminal escapes", well, []memberState{member("a"), member("b|\x1b[2J", "down", "x | 'y'=1\n")}, thresholds{}, nagiosCritical, "BACKHAND CRITICAL - 1 farm, 1 of 2 members can be chosen, 1 sick | 'jobs fit'=1;;;0;2 'jobs sick'=1;0;0;0;2\n" +
 			"CRITICAL: b/\ufffd[2J of farm jobs is down: x / 'y'=1\ufffd\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -121,10 +121,10 @@ func TestMonitorChecksAllFarmsByDefault(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if _, err := buildMonitorReport(s, []string{"jobs", "job"}, thresholds{}); err == nil || err.Error() != `there is no farm "job"; known: jobs, a='b'|c` {
-		t.Errorf("of a farm that there is not: %v", err)
+		t.Errorf("unknown farm: got %v, want an error with the known farms", err)
 	}
 	if _, err := buildMonitorReport(athenaState{Farms: []farmState{}}, nil, thresholds{}); err == nil {
-		t.Error("of no farms at all it says that all is well")
+		t.Error("got no error without any farms")
 	}
 }
 
@@ -132,14 +132,14 @@ func TestMonitorReportsUnknown(t *testing.T) {
 	refusing := answers(t, 403, jsonKind, `{"error":"10.0.0.7 may not use status"}`).URL
 	other := answers(t, 200, jsonKind, `{}`).URL
 	for _, tt := range []struct{ name, args, says string }{
-		{"no engine answers", "--engine http://127.0.0.1:" + freePort(t), "no engine answers at "},
-		{"it refuses", "--engine " + refusing, "the engine at " + refusing + "/athena: 10.0.0.7 may not use status"},
-		{"it is another one", "--engine " + other, "the engine at " + other + "/athena tells of no farms"},
-		{"a flag that there is not", "--nonsense", `monitor: unknown flag "--nonsense"`},
-		{"a threshold that is no number", "--warning few", `monitor: --warning is "few", want an integer`},
+		{"no response", "--engine http://127.0.0.1:" + freePort(t), "no engine answers at "},
+		{"an API error", "--engine " + refusing, "the engine at " + refusing + "/athena: 10.0.0.7 may not use status"},
+		{"another kind of server", "--engine " + other, "the engine at " + other + "/athena tells of no farms"},
+		{"an unknown flag", "--nonsense", `monitor: unknown flag "--nonsense"`},
+		{"a threshold that is not a number", "--warning few", `monitor: --warning is "few", want an integer`},
 		{"thresholds in the wrong order", "-w 2 -c 1", "monitor: --warning is 2 and --critical 1"},
 		{"a threshold that is a file", "-c /etc/backhand/backhand.toml", "monitor: --critical is"},
-		{"a threshold below nothing", "--critical -1", "monitor: --critical is -1"},
+		{"a negative threshold", "--critical -1", "monitor: --critical is -1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			code, out, errs := runs(t, append([]string{"monitor"}, strings.Fields(tt.args)...)...)
@@ -159,13 +159,13 @@ func TestMonitorThresholds(t *testing.T) {
 		name, args string
 		code       int
 	}{
-		{"none: one that is sick is critical", "", nagiosCritical},
-		{"as many as are sick warn, and more would be critical", "-w 2", nagiosOK},
-		{"more are sick than warn, and as many as are critical without another word", "-w 1", nagiosCritical},
-		{"more are sick than warn, and not more than are critical", "-w 1 -c 2", nagiosWarning},
+		{"without thresholds one unhealthy member is critical", "", nagiosCritical},
+		{"at the warning threshold", "-w 2", nagiosOK},
+		{"above the warning threshold, which is also the default critical one", "-w 1", nagiosCritical},
+		{"above warning but not above critical", "-w 1 -c 2", nagiosWarning},
 		{"long names, in the other order", "--critical 2 --warning 1", nagiosWarning},
-		{"only that of critical: one that is sick warns", "-c 2", nagiosWarning},
-		{"both are reached", "-w 0 -c 1", nagiosCritical},
+		{"with only a critical threshold, one unhealthy member warns", "-c 2", nagiosWarning},
+		{"above both thresholds", "-w 0 -c 1", nagiosCritical},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			code, out, errs := runs(t, append([]string{"monitor", "--engine", engine}, strings.Fields(tt.args)...)...)
@@ -176,7 +176,7 @@ func TestMonitorThresholds(t *testing.T) {
 	}
 }
 
-// Check 20 of what is documented of mod_athena, with an agent.
+// This tests mod_athena's documented monitor behavior with a real agent.
 func TestAthena20TheMonitorAlarmsOnDownAndOnOut(t *testing.T) {
 	t.Parallel()
 	at, file := startEngine(t, `[[farm]]
@@ -208,7 +208,7 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 	lab.Eventually(t, 10*time.Second, func() error {
 		return sees("pushing", nagiosCritical, "CRITICAL: silent of farm pushing is out: ")
 	})
-	lab.Eventually(t, 10*time.Second, func() error { // as long as it pushes
+	lab.Eventually(t, 10*time.Second, func() error { // keep pushing while waiting
 		if code, out, errs := runs(t, "send", "--config", file, "--name", "silent", "--only", "queue=3"); code != 0 {
 			return fmt.Errorf("send: %d %q %q", code, out, errs)
 		}
@@ -232,6 +232,6 @@ member = [ { name = "silent", url = "http://127.0.0.1:1", expect_update = "1s" }
 
 	r, err := newAthenaClient(at, "", time.Second).get(t.Context(), "status/phys?E"+url.PathEscape(`h=silent,f=json`))
 	if err = errors.Join(err); err != nil || !strings.Contains(string(r.Body), `"queue":3`) {
-		t.Errorf("the statistic that was sent: %s, %v", r.Body, err)
+		t.Errorf("the sent statistic is missing: %s, %v", r.Body, err)
 	}
 }

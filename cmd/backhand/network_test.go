@@ -19,18 +19,19 @@ import (
 	"backhand/status"
 )
 
-// labBeat is the interval of the beats here. What a change of the network costs must be over within two of them.
+// labBeat is the beat interval in these tests. Agents must recover from a network change within two
+// beats.
 const labBeat = 500 * time.Millisecond
 
-// labAgent is an agent that serves nothing, on a host of its own.
+// labAgent is an agent that serves nothing, on its own host.
 type labAgent struct {
 	*lab.Host
 	process *lab.Process
 	client  *agent.Client
 }
 
-// startLabAgents starts one on every host of a lab, and waits until all have heard of all. Their addresses are those that
-// their interfaces have at the moment.
+// startLabAgents starts an agent on every host of a lab and waits until they all see each other.
+// Each uses the current address of its interface.
 func startLabAgents(t *testing.T, l *lab.Lab) []*labAgent {
 	t.Helper()
 	program := agenttest.BuildAgent(t)
@@ -78,13 +79,15 @@ func (a *labAgent) view(t *testing.T) status.View {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	v, err := a.client.View(ctx)
-	if err != nil && !strings.Contains(err.Error(), "control.sock") { // which is not there in the first moments
+	// The control socket does not exist at first.
+	if err != nil && !strings.Contains(err.Error(), "control.sock") {
 		t.Fatalf("%s: %v", a.Name, err)
 	}
 	return v
 }
 
-// sees returns an error unless the agent takes all of them but itself for that.
+// sees returns an error unless the agent sees all the given agents, except itself, in the given
+// state.
 func (a *labAgent) sees(t *testing.T, want status.State, others ...*labAgent) error {
 	t.Helper()
 	v := a.view(t)
@@ -101,7 +104,8 @@ func (a *labAgent) sees(t *testing.T, want status.State, others ...*labAgent) er
 	return nil
 }
 
-// heardSince returns an error unless the agent has heard the other since then.
+// heardSince returns an error unless the agent has received a beat from the other since the given
+// time.
 func (a *labAgent) heardSince(t *testing.T, o *labAgent, then time.Time) error {
 	t.Helper()
 	v := a.view(t)
@@ -110,12 +114,12 @@ func (a *labAgent) heardSince(t *testing.T, o *labAgent, then time.Time) error {
 		return fmt.Errorf("%s does not know %s", a.Name, o.Name)
 	}
 	if age := time.Duration(v.Rows[i].Host.Age * float64(time.Second)); age >= v.Now.Sub(then) {
-		return fmt.Errorf("%s heard %s last %v ago, and %v ago all was well", a.Name, o.Name, age, v.Now.Sub(then))
+		return fmt.Errorf("%s last received a beat from %s %v ago, want one in the last %v", a.Name, o.Name, age, v.Now.Sub(then))
 	}
 	return nil
 }
 
-// finds returns an error unless these are the kinds of the agent's findings.
+// finds returns an error unless the agent's findings have exactly the given kinds.
 func (a *labAgent) finds(t *testing.T, kinds ...string) error {
 	t.Helper()
 	var got []string
@@ -136,7 +140,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 	for _, tc := range []struct {
 		name        string
 		change      func()
-		finds       []string // what host 1 finds wrong then; nil: it heals at once
+		finds       []string // host 1's findings; nil if it recovers at once
 		heal        func()
 		readdressed bool
 	}{
@@ -145,7 +149,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 		{"the interface is unplugged, and another one plugged in", one.Unplug, []string{"outage"}, one.Plug, false},
 		{"the interface is renamed", func() {}, nil, func() { one.Rename("lan0") }, false},
 		{"the cable is moved to another port of the switch", func() {}, nil, one.Move, false},
-		{"the host is readdressed", func() {}, nil, func() { one.Readdress(netip.MustParseAddr("10.58.4.77")) }, true},
+		{"the host gets a new address", func() {}, nil, func() { one.Readdress(netip.MustParseAddr("10.58.4.77")) }, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.change()
@@ -153,7 +157,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 				lab.Eventually(t, 5*time.Second, func() error { return one.finds(t, tc.finds...) })
 				lab.Eventually(t, 5*time.Second, func() error {
 					if err := two.heardSince(t, one, time.Now().Add(-2*labBeat)); err == nil {
-						return fmt.Errorf("%s still hears %s", two.Name, one.Name)
+						return fmt.Errorf("%s still receives beats from %s", two.Name, one.Name)
 					}
 					return nil
 				})
@@ -162,7 +166,8 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 			healed := time.Now()
 			within := 2 * labBeat
 			if tc.readdressed {
-				within += 2500 * time.Millisecond // until the agent asks the file for another address
+				// Until the agent re-evaluates the configured address.
+				within += 2500 * time.Millisecond
 			}
 			lab.Eventually(t, 20*time.Second, func() error {
 				if err := one.heardSince(t, two, healed); err != nil {
@@ -170,23 +175,25 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 				}
 				return two.heardSince(t, one, healed)
 			})
-			// The machine that the test runs on may be busy, and the hosts are asked in turn.
+			// The machine may be busy, and the hosts are polled one after the other.
 			took, slack := time.Since(healed), 500*time.Millisecond
-			t.Logf("both hear each other %v after it healed", took)
+			t.Logf("the agents saw each other %v after the repair", took)
 			if took > within+slack {
-				t.Errorf("that took %v, want %v", took, within)
+				t.Errorf("recovery took %v, want %v", took, within)
 			}
 			lab.Eventually(t, 5*time.Second, func() error { return one.finds(t) })
 			out := one.process.Output()
 			began, ended := strings.Count(out, "cannot send beats;"), strings.Count(out, "sending beats again")
-			if began != ended && !tc.readdressed { // which ends with a reload, by which others sockets take over
-				t.Errorf("%d outages were logged, and %d times that one was over:\n%s", began, ended, out)
+			// A new address ends in a reload, which opens new sockets.
+			if began != ended && !tc.readdressed {
+				t.Errorf("the log has %d outages but %d recoveries:\n%s", began, ended, out)
 			}
 		})
 	}
 }
 
-// A host that is cut off suspects itself. It keeps those that TCP still reaches, and the others drop it as ever.
+// A host that is cut off suspects its own network. It keeps the peers that it can still reach by
+// TCP, while the others drop it as usual.
 func TestHostThatIsCutOff(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 4)
@@ -198,7 +205,7 @@ func TestHostThatIsCutOff(t *testing.T) {
 	}
 	const dropped = 7 * labBeat // longer than six beats, after which the default chain drops a node
 
-	// At the switch, so that its own link stays up.
+	// Cut at the switch, so that the host's own link stays up.
 	for _, protocol := range []string{"udp", "tcp"} {
 		one.Mute(protocol)
 		one.Deafen(protocol)
@@ -208,7 +215,7 @@ func TestHostThatIsCutOff(t *testing.T) {
 	for _, o := range others {
 		soon(func() error { return o.sees(t, status.Stale, one) })
 		if err := o.sees(t, status.Up, others...); err != nil {
-			t.Errorf("one is cut off: %v", err)
+			t.Errorf("with one host cut off: %v", err)
 		}
 		if err := o.finds(t); err != nil {
 			t.Error(err)
@@ -217,32 +224,34 @@ func TestHostThatIsCutOff(t *testing.T) {
 	one.Clear()
 	soon(func() error { return one.sees(t, status.Up, all...) })
 	soon(func() error { return one.finds(t) })
-	back := time.Now() // it is over once most are heard; all must be, so that they fall silent together again
+	// The outage ends once most peers are back; wait for all, so that they fall silent together
+	// again.
+	back := time.Now()
 	for _, o := range others {
 		soon(func() error { return one.heardSince(t, o, back) })
 	}
 
 	one.Deafen("udp")
 	soon(func() error { return one.finds(t, "alone") })
-	time.Sleep(dropped) // within which nobody may be dropped
+	time.Sleep(dropped) // no node may be dropped in this time
 	if err := one.sees(t, status.Up, all...); err != nil {
-		t.Errorf("only beats are lost: %v", err)
+		t.Errorf("with only beats lost: %v", err)
 	}
 	for _, o := range others {
 		if err := o.sees(t, status.Up, all...); err != nil {
-			t.Errorf("they still hear it: %v", err)
+			t.Errorf("the others should still receive its beats: %v", err)
 		}
 	}
 	others[2].process.Stop(t)
 	soon(func() error { return one.sees(t, status.Stale, others[2]) })
 	if err := one.sees(t, status.Up, others[:2]...); err != nil {
-		t.Errorf("one more is gone: %v", err)
+		t.Errorf("with one more host gone: %v", err)
 	}
 	one.Clear()
 	soon(func() error { return one.finds(t) })
 	soon(func() error { return one.sees(t, status.Up, others[:2]...) })
 	if n := strings.Count(one.process.Output(), "finding=alone"); n != 2 {
-		t.Errorf("that it was alone, and that this is over, was logged in %d lines, want 2, however often within a minute:\n%s",
+		t.Errorf("got %d log lines about the outage and its end, want 2 however often it recurs within a minute:\n%s",
 			n, one.process.Output())
 	}
 }

@@ -24,7 +24,7 @@ func TestEscapeCodesGoOnlyToATerminalThatWantsThem(t *testing.T) {
 		t.Setenv("TERM", env[0])
 		t.Setenv("NO_COLOR", env[1])
 		if got := supportsEscapeCodes(terminal); got != want {
-			t.Errorf("TERM and NO_COLOR are %q: %v", env, got)
+			t.Errorf("with TERM and NO_COLOR %q: supportsEscapeCodes = %v", env, got)
 		}
 	}
 }
@@ -35,9 +35,9 @@ func TestExitCodesBySignals(t *testing.T) {
 		signal     syscall.Signal
 		want       int
 	}{
-		{"cut short by Ctrl-C", "--verbose", syscall.SIGINT, 130},
-		{"cut short by SIGTERM", "--verbose", syscall.SIGTERM, 143},
-		{"one that runs until it is stopped", "--every=1m", syscall.SIGTERM, 0},
+		{"interrupted by Ctrl-C", "--verbose", syscall.SIGINT, 130},
+		{"interrupted by SIGTERM", "--verbose", syscall.SIGTERM, 143},
+		{"a command that runs until it is stopped", "--every=1m", syscall.SIGTERM, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

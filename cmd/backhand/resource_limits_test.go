@@ -26,7 +26,7 @@ import (
 
 var siegeKills = flag.Int("kills", 30, "how often TestRepeatedKills kills the agent")
 
-// smallDisk returns the path of a file system of 1 MiB, which is mounted in a namespace of its own.
+// smallDisk returns the path of a 1 MiB file system that is mounted in its own namespace.
 func smallDisk(h *installed) string {
 	dir := filepath.Join(h.dir, "disk")
 	p := lab.Start(h.t, exec.Command("unshare", "-m", "sh", "-ec", `mkdir "$0"; mount -t tmpfs -o size=1m disk "$0"; echo there; exec sleep 600`, dir))
@@ -34,7 +34,8 @@ func smallDisk(h *installed) string {
 	return fmt.Sprintf("/proc/%d/root%s", p.Pid(), dir)
 }
 
-// memory returns what the agent must not forget: its id, whether it drains, and how the first physical stands and why.
+// memory returns the state that the agent must persist: its ID, whether it is draining, and the
+// first static server's state and reason.
 func (h *installed) memory(engine string) string {
 	h.t.Helper()
 	return fmt.Sprint(h.view().Agent.ID, " ", h.view().Agent.State, " ", h.get(engine+"status/phys?h=app0,f=%o:%r"))
@@ -61,20 +62,21 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 		h.until("it is dead", func() bool { return hasEnded(pid) })
 		stop = h.start("")
 		if got := h.memory(engine); got != want || h.get(h.url) != "www1" {
-			t.Errorf("%s: it knows %q, want %q", what, got, want)
+			t.Errorf("%s: got state %q, want %q", what, got, want)
 		}
 	}
 	load := newCustomers(t, h)
 	fill("a")
 	h.do("drain")
 	h.get(engine + "update/phys?h=app0,o=off,r=first")
-	h.until("it says that lines are lost", func() bool { return strings.Contains(h.logged(), "cannot write the access log") })
+	h.until("it reports lost log lines", func() bool { return strings.Contains(h.logged(), "cannot write the access log") })
 	load.goOn(h)
 	load.leave()
 	keeps("killed on a full disk")
 
-	// When even the reserve is gone, what is said goes from process to process until there is room.
-	h.until("it says that it cannot write", func() bool {
+	// Once the reserve is used up too, the state is handed from process to process until there is
+	// space.
+	h.until("it reports that it cannot write", func() bool {
 		_ = os.Remove(filepath.Join(h.state, "reserve"))
 		fill(fmt.Sprint("b", rand.Int()))
 		h.get(engine + fmt.Sprint("update/phys?h=app0,o=drain,r=", rand.Int()))
@@ -84,15 +86,16 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	want := h.memory(engine)
 	h.upgrade()
 	if got := h.memory(engine); got != want {
-		t.Errorf("upgraded on a full disk: it knows %q, want %q", got, want)
+		t.Errorf("upgraded on a full disk: got state %q, want %q", got, want)
 	}
-	h.until("the successor says so, too", func() bool { return h.finds("state") })
+	h.until("the new process reports it too", func() bool { return h.finds("state") })
 	h.must(os.Remove(filepath.Join(disk, "a")))
-	h.until("it has written all", func() bool { return !h.finds("state") })
-	keeps("killed when there is room again")
+	h.until("it has written everything", func() bool { return !h.finds("state") })
+	keeps("killed after space was freed")
 }
 
-// crowd has so many clients ask at once, each three times and by a connection of its own, which it leaves open.
+// crowd runs the given number of clients concurrently. Each sends three requests on its own
+// connection and leaves it open.
 func crowd(t *testing.T, clients int, url string) {
 	t.Helper()
 	var failed atomic.Int64
@@ -109,16 +112,17 @@ func crowd(t *testing.T, clients int, url string) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d requests of %d clients, %d failed", 3*clients, clients, failed.Load())
+	t.Logf("%d requests from %d clients, %d failed", 3*clients, clients, failed.Load())
 }
 
-// askPromptly sends a GET. It does so again if this machine is so busy that the client has said nothing for seconds, and was sent away.
+// askPromptly sends a GET. It retries if the machine was so busy that the client sent nothing for
+// seconds and was disconnected.
 func askPromptly(ctx context.Context, client *http.Client, url string) error {
 	for tries := 1; ; tries++ {
 		var prompt atomic.Bool
 		began := time.Now()
 		trace := &httptrace.ClientTrace{
-			GetConn:      func(string) { prompt.Store(false) }, // the last one counts, where net/http takes another by itself
+			GetConn:      func(string) { prompt.Store(false) }, // only the last connection counts if net/http opens another
 			WroteRequest: func(httptrace.WroteRequestInfo) { prompt.Store(time.Since(began) < time.Second) },
 		}
 		req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, url, nil)
@@ -144,7 +148,7 @@ func TestWith256FileDescriptors(t *testing.T) {
 	text, engine := engineWith(2)
 	h := install(t, "www1", text+fmt.Sprintf("[[listen]]\naddress = %q\n[proxy]\nclient_head = \"10m\"\n", second))
 	stop := h.start("ulimit -n 256")
-	for range 100 { // who says nothing keeps nobody out
+	for range 100 { // silent clients must not lock others out
 		conn, err := net.Dial("tcp", h.addr)
 		h.must(err)
 		defer conn.Close()
@@ -153,23 +157,24 @@ func TestWith256FileDescriptors(t *testing.T) {
 	defer wg.Wait()
 	wg.Go(func() { crowd(t, 300, h.url+"/page") })
 	wg.Go(func() { crowd(t, 300, "http://"+second+"/page") })
-	h.until("it says that clients wait", func() bool { return h.finds("room") })
+	h.until("it reports waiting clients", func() bool { return h.finds("room") })
 	h.do("drain")
 	h.do("reload")
 	h.get(engine + "update/phys?h=app0,o=off")
 	wg.Wait()
 	if strings.Contains(h.logged(), "too many open files") {
-		t.Error("it has run out of files")
+		t.Error("the agent ran out of file descriptors")
 	}
 	want := h.memory(engine)
 	stop(syscall.SIGKILL)
 	h.start("ulimit -n 256")
 	if got := h.memory(engine); got != want {
-		t.Errorf("it knows %q, want %q", got, want)
+		t.Errorf("got state %q, want %q", got, want)
 	}
 }
 
-// The agent reads the limit from files that the test has made, in a namespace of its own, and the test looks how much it has used.
+// The agent runs in its own namespace and reads the limit from files that the test creates. The
+// test checks its memory use.
 func TestWith64MiB(t *testing.T) {
 	lab.Need(t, "root")
 	const limit = 64 << 20
@@ -182,7 +187,7 @@ func TestWith64MiB(t *testing.T) {
 		defer close(ended)
 		crowd(t, 3000, h.url+"/page")
 	}()
-	most, pid := 0, h.pid() // KiB; the pages of the program are the kernel's to drop
+	most, pid := 0, h.pid() // KiB, without the binary's pages, which the kernel can drop
 	for tick := time.Tick(10 * time.Millisecond); ended != nil; {
 		now, _ := strconv.Atoi(strings.TrimSuffix(processSays(pid, "RssAnon"), " kB"))
 		most = max(most, now)
@@ -192,13 +197,14 @@ func TestWith64MiB(t *testing.T) {
 			ended = nil
 		}
 	}
-	t.Logf("it has used %d MiB at most", most>>10)
+	t.Logf("peak memory use: %d MiB", most>>10)
 	if most == 0 || most<<10 > limit {
 		t.Error("want it to stay within its limit")
 	}
 }
 
-// Every other time it is killed while it starts; else just after it has agreed to something, and while it writes something else.
+// In alternate rounds, the agent is killed during startup, or just after it has acknowledged one
+// change and while it writes another.
 func TestRepeatedKills(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -235,14 +241,14 @@ func TestRepeatedKills(t *testing.T) {
 		stop = h.start("")
 		next, _ := os.ReadFile(filepath.Join(h.state, "boot"))
 		if got := h.memory(engine); got != want || string(next) <= boot || h.get(h.url) != "www1" {
-			t.Fatalf("round %d: it knows %q, want %q; boot %q after %q", round, got, want, next, boot)
+			t.Fatalf("round %d: got state %q, want %q; boot %q after %q", round, got, want, next, boot)
 		}
 		boot = string(next)
 	}
 	stop(syscall.SIGTERM)
 	for _, litter := range []string{".*", "*.broken"} {
 		if found, _ := filepath.Glob(filepath.Join(h.state, litter)); found != nil {
-			t.Errorf("left behind: %v", found)
+			t.Errorf("leftover files: %v", found)
 		}
 	}
 }

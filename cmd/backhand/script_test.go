@@ -17,7 +17,8 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(pebbleDirVariable); dir != "" {
 		log.Fatal(runPebble(dir))
 	}
-	// The race detector would have each command wait a second at its end, in which what it has done grows old.
+	// The race detector would delay each command's exit by a second, during which its results go
+	// stale.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	testscript.Main(waiting{m}, map[string]func(){
 		"backhand": func() { os.Exit(run(context.Background(), os.Args, os.Stdout, os.Stderr)) },
@@ -29,13 +30,14 @@ var allTests = os.Getenv("BACKHAND_TEST") == "all"
 type waiting struct{ *testing.M }
 
 func (w waiting) Run() int {
-	if allTests { // those with real parts keep the CPUs busy
+	if allTests { // the tests with real components keep the CPUs busy
 		return w.M.Run()
 	}
 	return lab.MostlyWaiting(w.M)
 }
 
-// TestScripts runs the commands as a person would, and reads what they say. Each file in testdata/script is one story.
+// TestScripts runs the commands as a user would and checks their output. Each file in
+// testdata/script is one scenario.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -48,7 +50,7 @@ func TestScripts(t *testing.T) {
 			return allTests, nil
 		},
 		Setup: func(e *testscript.Env) error {
-			e.Setenv("PORT", freePort(t)) // for an agent of the script's own
+			e.Setenv("PORT", freePort(t)) // for the script's own agent
 			e.Setenv("GORACE", os.Getenv("GORACE"))
 			return nil
 		},

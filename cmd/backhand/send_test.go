@@ -29,20 +29,20 @@ func TestParseStats(t *testing.T) {
 	}{
 		{"nothing", "", map[string]float64{}, ""},
 		{"both forms, comments and empty lines", "# ours\n\nqueue=17\r\n  db\t 4.5  \njobs.new = 1e3\n", map[string]float64{"queue": 17, "db": 4.5, "jobs.new": 1000}, ""},
-		{"a minus before nothing", "queue -0", map[string]float64{"queue": 0}, ""},
+		{"minus zero", "queue -0", map[string]float64{"queue": 0}, ""},
 		{"no value", "queue", nil, `line 1, "queue": want a non-negative number as the value`},
-		{"a letter, which may be a code", "\nq 3", nil, `line 2, "q 3": want name=value, where name starts with a letter and has 2 to 32 letters`},
-		{"a name that is none", "2x=3", nil, `line 1, "2x=3": want name=value`},
-		{"below nothing", "queue=-1", nil, "want a non-negative number"},
-		{"without end", "queue=inf", nil, "want a non-negative number"},
-		{"no number", "queue=NaN", nil, "want a non-negative number"},
+		{"a single letter, which may be a code", "\nq 3", nil, `line 2, "q 3": want name=value, where name starts with a letter and has 2 to 32 letters`},
+		{"an invalid name", "2x=3", nil, `line 1, "2x=3": want name=value`},
+		{"negative", "queue=-1", nil, "want a non-negative number"},
+		{"infinite", "queue=inf", nil, "want a non-negative number"},
+		{"NaN", "queue=NaN", nil, "want a non-negative number"},
 		{"too large", "queue=1e999", nil, "want a non-negative number"},
-		{"in the manner of C", "queue=0x10", nil, "want a non-negative number"},
+		{"hexadecimal", "queue=0x10", nil, "want a non-negative number"},
 		{"a comma", "queue 0,5", nil, "want a non-negative number"},
 		{"two values", "load 1 2 3", nil, "want a non-negative number"},
 		{"twice", "queue 1\nqueue 2", nil, "line 2: queue is given twice"},
 		{"too many", many(65), nil, "line 65: want at most 64 statistics"},
-		{"an error paints nothing", "\x1b[2J=1", nil, `line 1, "\x1b[2J=1": want`},
+		{"terminal escapes are quoted in errors", "\x1b[2J=1", nil, `line 1, "\x1b[2J=1": want`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := parseStats(tt.text)
@@ -61,7 +61,8 @@ func many(n int) string {
 	return b.String()
 }
 
-// FuzzParseStats reads any output: what is taken, an engine takes, too, and can be printed and read again.
+// FuzzParseStats checks that accepted statistics are valid for the Athena API, and parse back to
+// the same values when printed.
 func FuzzParseStats(f *testing.F) {
 	for _, s := range []string{"", "queue=17", "db 4.5\n# x\n\nload\t1e-3", "a=b=c", "q", "x 1\nx 2", "\xff\xfe=1", "aa=+1", "aa=1e400", "aa==1"} {
 		f.Add(s)
@@ -82,7 +83,7 @@ func FuzzParseStats(f *testing.F) {
 			fmt.Fprintf(&again, "%s=%v\n", name, v)
 		}
 		if got, err := parseStats(again.String()); err != nil || !maps.Equal(got, all) {
-			t.Errorf("%v, read again %v, %v", all, got, err)
+			t.Errorf("%v parses back as %v, %v", all, got, err)
 		}
 	})
 }
@@ -95,12 +96,12 @@ func TestRunStatsCommand(t *testing.T) {
 		want          map[string]float64
 		err           string
 	}{
-		{"it prints figures, and says something else to people", "echo queue 3; echo hello >&2; echo 'db=4'", 20 * time.Second, map[string]float64{"queue": 3, "db": 4}, ""},
-		{"it fails", "echo queue 3; exit 3", 20 * time.Second, nil, "exit status 3"},
-		{"it is not there", "/nowhere/figures", 20 * time.Second, nil, "exit status 127"},
-		{"it prints something else", "echo hello world", 20 * time.Second, nil, `line 1, "hello world": want a non-negative number`},
-		{"it prints without end", "yes queue", 20 * time.Second, nil, "output exceeds 65536 bytes"},
-		{"it takes too long, and so does what it has started", "sleep 60 | sleep 60", 200 * time.Millisecond, nil, "timed out after 200ms and was killed"},
+		{"statistics on stdout and a message on stderr", "echo queue 3; echo hello >&2; echo 'db=4'", 20 * time.Second, map[string]float64{"queue": 3, "db": 4}, ""},
+		{"the command fails", "echo queue 3; exit 3", 20 * time.Second, nil, "exit status 3"},
+		{"the command does not exist", "/nowhere/figures", 20 * time.Second, nil, "exit status 127"},
+		{"invalid output", "echo hello world", 20 * time.Second, nil, `line 1, "hello world": want a non-negative number`},
+		{"endless output", "yes queue", 20 * time.Second, nil, "output exceeds 65536 bytes"},
+		{"the command and its children time out", "sleep 60 | sleep 60", 200 * time.Millisecond, nil, "timed out after 200ms and was killed"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var warned bytes.Buffer
@@ -110,16 +111,16 @@ func TestRunStatsCommand(t *testing.T) {
 				t.Errorf("%v, want %q (-want +got):\n%s", err, tt.err, d)
 			}
 			if took := time.Since(began); took > 15*time.Second {
-				t.Errorf("it took %v", took)
+				t.Errorf("took %v, want at most 15s", took)
 			}
 			if strings.Contains(tt.command, "hello >&2") && warned.String() != "hello\n" {
-				t.Errorf("people are told %q", warned.String())
+				t.Errorf("got stderr %q, want hello", warned.String())
 			}
 		})
 	}
 }
 
-// steady is a host that is always the same, and counts how often it was looked at.
+// steady is a host with constant metrics that counts how often it is sampled.
 type steady struct{ looks int }
 
 func (s *steady) Sample(time.Time) (node.Stats, error) {
@@ -171,10 +172,10 @@ func TestSendRetriesAndReportsErrorOnce(t *testing.T) {
 		}
 		const said = "backhand: no engine answers; retrying\nbackhand: another one; retrying\nbackhand: pushing statistics works again\n"
 		if warned.String() != said {
-			t.Errorf("said %q, want %q", warned.String(), said)
+			t.Errorf("got %q, want %q", warned.String(), said)
 		}
 		if line, _, _ := strings.Cut(told.String(), "\n"); line != "app01: cpu=0.2489 load1=7 mem_used=0.75 queue=3" {
-			t.Errorf("told %q", line)
+			t.Errorf("unexpected output %q", line)
 		}
 	})
 }
@@ -183,7 +184,7 @@ func TestSendPushesNothingIfTheCommandFails(t *testing.T) {
 	a := answers(t, 200, "text/plain", "")
 	code, out, errs := runs(t, "send", "--engine", a.URL, "--command", "exit 1")
 	if code != exitError || out != "" || a.asked != "" || errs != "backhand: command \"exit 1\": exit status 1\n" {
-		t.Errorf("%d %q %q, asked %q", code, out, errs, a.asked)
+		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.asked)
 	}
 }
 
@@ -195,7 +196,7 @@ func TestSendMeasuresThisHost(t *testing.T) {
 	}
 	code, out, errs := runs(t, "send", "--engine", a.URL, "--command", script, "--name", "app01", "db=5", "-v")
 	if code != 0 || errs != "" || a.asked != "POST /athena/update/phys" {
-		t.Fatalf("%d %q, asked %q", code, errs, a.asked)
+		t.Fatalf("got %d %q for the request %q", code, errs, a.asked)
 	}
 	for _, has := range []string{`{"h":"app01","stats":{"cpu":`, `"db":5,"load1":`, `"mem_used":0.`, `"queue":3}}`} {
 		if !strings.Contains(a.body, has) {
@@ -215,7 +216,7 @@ func TestSendMeasuresThisHost(t *testing.T) {
 	}
 }
 
-// What the unit of systemd runs pushes until it is ended, which is no failure.
+// The systemd unit's command pushes until it is stopped, and then exits successfully.
 func TestSendSystemdUnit(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/systemd/backhand-send.service")
 	if err != nil {
@@ -227,7 +228,7 @@ func TestSendSystemdUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ name, begins, sends string }{
-		{"as it is", "\nExecStart=", ""},
+		{"unmodified", "\nExecStart=", ""},
 		{"with a token", "\n#ExecStart=", "Bearer " + token},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -237,7 +238,7 @@ func TestSendSystemdUnit(t *testing.T) {
 		})
 	}
 	if !strings.Contains(string(text), "\n#LoadCredential=token:/") {
-		t.Error("nobody writes the token into the directory of credentials")
+		t.Error("the unit has no commented-out LoadCredential line for the token")
 	}
 }
 
@@ -254,12 +255,12 @@ func pushesUntilItIsEnded(t *testing.T, line, authorization string) {
 	var out, errs bytes.Buffer
 	code := run(ctx, append(strings.Fields(line), "--engine", engine.URL), &out, &errs)
 	if code != exitOK || out.Len()+errs.Len() > 0 {
-		t.Errorf("%q ends with %d %q %q", line, code, out.String(), errs.String())
+		t.Errorf("%q exited with %d %q %q", line, code, out.String(), errs.String())
 	}
 	select {
 	case got := <-asked:
 		if want := "/athena/update/phys " + authorization; got != want {
-			t.Errorf("%q asks for %q, want %q", line, got, want)
+			t.Errorf("%q requested %q, want %q", line, got, want)
 		}
 	default:
 		t.Errorf("%q pushes nothing", line)

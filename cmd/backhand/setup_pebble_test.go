@@ -16,8 +16,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// pebbleDirVariable makes the test binary run pebble, Let's Encrypt's CA for tests. It needs its own
-// process to validate challenges from a network namespace.
+// pebbleDirVariable makes the test binary run pebble, Let's Encrypt's CA for tests. It needs its
+// own process to validate challenges from a network namespace.
 const pebbleDirVariable = "BACKHAND_TEST_PEBBLE"
 
 // runPebble serves ACME on port 14000 until the process is killed. It writes the certificates that

@@ -55,13 +55,14 @@ access = %q
 		}
 	}
 	write(good)
-	p := lab.Start(t, exec.Command("backhand", "run", "--config", file)) // this test's own program, see TestMain
+	// This test binary; see TestMain.
+	p := lab.Start(t, exec.Command("backhand", "run", "--config", file))
 	says := func(what string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if err := p.WaitFor(ctx, what); err != nil {
-			t.Fatalf("%v; it said:\n%s", err, p.Output())
+			t.Fatalf("%v; output:\n%s", err, p.Output())
 		}
 	}
 	signal := func(s os.Signal) {
@@ -82,15 +83,16 @@ access = %q
 		return func() error {
 			text, err := os.ReadFile(file)
 			if err == nil && !strings.Contains(string(text), line) {
-				err = fmt.Errorf("%s has no %q but %q", file, line, text)
+				err = fmt.Errorf("%s lacks %q; it has %q", file, line, text)
 			}
 			return err
 		}
 	}
-	// As certbot or logrotate may while the host boots. With its id in state_dir, the agent has yet to measure its speed.
+	// Signal during startup, as certbot or logrotate may at boot. Once the ID is in state_dir, the
+	// agent still has to measure its CPU speed.
 	for end := time.Now().Add(10 * time.Second); has(filepath.Join(dir, "id"), "")() != nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("no id; it said:\n%s", p.Output())
+			t.Fatalf("no ID was written; output:\n%s", p.Output())
 		}
 	}
 	signal(syscall.SIGHUP)
@@ -112,7 +114,7 @@ access = %q
 	signal(syscall.SIGHUP)
 	says("reload failed; keeping the old configuration")
 	if got := get("/"); got != "200 OK" {
-		t.Errorf("after a reload that failed: %s", got)
+		t.Errorf("after a failed reload: got %s, want 200 OK", got)
 	}
 	write(good)
 	signal(syscall.SIGHUP)
@@ -129,18 +131,18 @@ access = %q
 	says(`shutting down" requests=1`)
 	select {
 	case <-p.Done():
-		t.Fatal("it ended with a request under way")
+		t.Fatal("the agent exited with a request in flight")
 	default:
 	}
 	signal(syscall.SIGTERM)
 	select {
 	case <-p.Done():
 	case <-time.After(10 * time.Second):
-		t.Error("a second signal does not stop it at once")
+		t.Error("a second signal does not stop the agent at once")
 	}
 }
 
-// The reader of its log is gone, as when the other end of a pipe has crashed.
+// The log's reader disappears, as when the other end of a pipe crashes.
 func TestAgentOutlivesTheReaderOfItsLog(t *testing.T) {
 	t.Parallel()
 	dir, addr := t.TempDir(), "127.0.0.1:"+freePort(t)
@@ -163,7 +165,7 @@ func TestAgentOutlivesTheReaderOfItsLog(t *testing.T) {
 		_, err := http.Head("http://" + addr + "/backhand/ready")
 		return err
 	})
-	_ = cmd.Process.Signal(syscall.SIGTERM) // Wait tells
+	_ = cmd.Process.Signal(syscall.SIGTERM) // Wait reports any failure
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)
 	}

@@ -120,7 +120,8 @@ func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 	}
 }
 
-// explainFailure logs the server errors in the access logs of the last round, if the test has failed.
+// explainFailure logs the server errors in the access logs of the last round, if the test has
+// failed.
 func (c *soakCluster) explainFailure() {
 	for _, h := range c.agents {
 		log, _ := os.ReadFile(filepath.Join(h.dir, "access"))
@@ -132,14 +133,15 @@ func (c *soakCluster) explainFailure() {
 	}
 }
 
-// soakUsage is the resource use of an agent at rest, without its pooled connections to other agents.
+// soakUsage is the resource use of an agent at rest, without its pooled connections to other
+// agents.
 type soakUsage struct{ heapKiB, goroutines, files int }
 
 // soakGCPercent makes collections frequent, so that the live heap can be measured.
 const soakGCPercent = 25
 
-// soakTolerance covers health checks in progress, and caches that fill slowly. It does not depend on
-// the duration, so a longer run finds smaller leaks.
+// soakTolerance covers health checks in progress, and caches that fill slowly. It does not depend
+// on the duration, so a longer run finds smaller leaks.
 var soakTolerance = soakUsage{heapKiB: 768, goroutines: 3, files: 3}
 
 // scrape returns an agent's metrics by name and labels.

@@ -17,7 +17,8 @@ import (
 	"backhand/status"
 )
 
-// An agent starts before its host has an address, serves what it can reach, and joins the others when the address is there.
+// An agent starts before its host has an address, serves what it can reach, and joins the cluster
+// once the address appears.
 func TestStartBeforeHostHasAddress(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 2)
@@ -46,15 +47,15 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 	lab.Eventually(t, 10*time.Second, func() error {
 		v := a.view(t)
 		if !slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Address == "10.58.4.1:80" }) {
-			return fmt.Errorf("beside virtual addresses it does not take its own: %+v", v.Rows)
+			return fmt.Errorf("the agent did not choose its own address over the virtual ones: %+v", v.Rows)
 		}
 		return nil
 	})
 	const serve = "[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'\n"
 	for _, row := range []struct{ name, address, more string }{
 		{"a template", template, serve},
-		{"in figures", late.Addr.String() + ":80", serve},
-		{"also of Apache's heartbeats", late.Addr.String() + ":80", serve + "[heartbeat]\nsend = '239.0.1.1:27999'\n"},
+		{"a literal address", late.Addr.String() + ":80", serve},
+		{"with Apache heartbeats too", late.Addr.String() + ":80", serve + "[heartbeat]\nsend = '239.0.1.1:27999'\n"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			ip(t, late, "addr", "del", late.Prefix.String(), "dev", late.Dev)
@@ -76,7 +77,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 					return err
 				}
 				if v := b.view(t); slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Kind == "address" }) {
-					return fmt.Errorf("with its address it still finds %+v", v.Findings)
+					return fmt.Errorf("findings remain after the address appeared: %+v", v.Findings)
 				}
 				return b.sees(t, status.Up, a)
 			})

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// pageRow is a row of the map as a browser shows it.
+// pageRow is a row of the status page as a browser shows it.
 type pageRow struct {
 	Name   string `json:"name"`
 	Farm   string `json:"farm"`
@@ -30,8 +30,8 @@ const readRows = `[...document.querySelectorAll("tr[data-name]")].map(r => ({
 	colour: getComputedStyle(r).backgroundColor.match(/\d+/g).slice(0, 3).map(Number),
 }))`
 
-// page looks at the map in real Chromium: it must show a row for each of the three members, and those named in want in that
-// state, a stale one red.
+// page checks the status page in Chromium. It must have a row for each of the three members, with
+// the states in want. A stale row must be red.
 func (c *seedCluster) page(t *testing.T, want map[string]string) {
 	lab.Need(t, "chromium")
 	url := "http://" + c.front.Forward(t, c.front.Addr.String()+":80") + "/backhand/"
@@ -59,18 +59,18 @@ func (c *seedCluster) page(t *testing.T, want map[string]string) {
 	}
 }
 
-// browse opens the map and reads its rows.
+// browse opens the status page and reads its rows.
 func browse(t *testing.T, url string) (rows []pageRow) {
 	t.Helper()
 	look(t, url+"?as=table", chromedp.WaitVisible("table", chromedp.ByQuery), chromedp.Evaluate(readRows, &rows))
 	return rows
 }
 
-// look opens a page in a Chromium of our own, which ends with it, and does something there.
+// look opens a page in a new Chromium process, runs the actions and stops the process.
 func look(t *testing.T, url string, do ...chromedp.Action) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.NoSandbox, // the test is root
+		chromedp.NoSandbox, // the test runs as root
 		chromedp.UserDataDir(t.TempDir()),
 		chromedp.Flag("disable-background-networking", true),
 		chromedp.Flag("disable-component-update", true),
@@ -79,7 +79,7 @@ func look(t *testing.T, url string, do ...chromedp.Action) {
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 		chromedp.WSURLReadTimeout(time.Minute),
 	)
-	runtime.LockOSThread() // Chromium is killed when the thread ends that has started it, and others end threads that they get
+	runtime.LockOSThread() // Chromium is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), opts...)
 	defer stop()

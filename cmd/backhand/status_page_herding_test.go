@@ -22,10 +22,10 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// kCell is what a browser shows as the K of a route.
+// kCell is a route's K value as a browser shows it.
 type kCell struct {
 	Text   string `json:"text"`
-	Class  string `json:"class"`  // of the mark; "" if there is none
+	Class  string `json:"class"`  // of the badge; "" if there is none
 	Colour []int  `json:"colour"` // of its background: red, green, blue
 }
 
@@ -36,8 +36,9 @@ const readK = `(() => {
 		colour: mark ? getComputedStyle(mark).backgroundColor.match(/\d+/g).slice(0, 3).map(Number) : []};
 })()`
 
-// TestHerdingIndicatorInBrowser looks at a live agent in Chromium: the more a member gets from one beat to the next, the worse it is that
-// the chain sorts by what beats say, and the page shows that in colour, with the remedy.
+// TestHerdingIndicatorInBrowser views a live agent in Chromium. The more requests a member gets
+// between beats, the more harmful it is to sort by gossiped metrics. The page shows this in color,
+// with the remedy.
 func TestHerdingIndicatorInBrowser(t *testing.T) {
 	lab.Need(t, "chromium")
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -73,11 +74,11 @@ address = %[1]q
 	}
 	v := a.View()
 	if !v.Routes[0].Herds || len(v.Warnings) == 0 || !strings.Contains(v.Warnings[len(v.Warnings)-1], `use "auto"`) {
-		t.Errorf("the agent warns of %q", v.Warnings)
+		t.Errorf("got warnings %q, want advice to use auto", v.Warnings)
 	}
 }
 
-// liveAgent runs an agent with that file until the test ends.
+// liveAgent runs an agent with the given configuration until the test ends.
 func liveAgent(t *testing.T, text string) *agent.Agent {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "backhand.toml")
@@ -101,7 +102,7 @@ func liveAgent(t *testing.T, text string) *agent.Agent {
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("the agent ended with %v", err)
+			t.Errorf("the agent exited with %v", err)
 		}
 	})
 	return a
@@ -129,7 +130,7 @@ func load(t *testing.T, url string, every time.Duration) {
 	t.Cleanup(func() { cancel(); <-done })
 }
 
-// showK waits until the agent's K is as wanted and returns what the page shows of it then.
+// showK waits until the agent's K meets the condition and returns how the page then shows it.
 func showK(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) (cell kCell) {
 	t.Helper()
 	lab.Eventually(t, 20*time.Second, func() error {

@@ -29,11 +29,11 @@ import (
 
 var mapTimed = flag.Bool("map.timed", false, "hold the map to its 3 s and 4 s, which needs a machine that is not overloaded")
 
-// mapNode is an agent on loopback that is a front and a member of the farm web.
+// mapNode is an agent on loopback that is both a load balancer and a member of the farm web.
 type mapNode struct {
 	*lab.Process
 	program, dir, addr string
-	fails              atomic.Bool // its origin does
+	fails              atomic.Bool // makes its origin fail
 }
 
 func startMapNode(t *testing.T, program, name, port, more string) *mapNode {
@@ -62,11 +62,11 @@ chain = ["byAge", "byRandom"]
 		t.Fatal(err)
 	}
 	n.Process = lab.Start(t, exec.Command(program, "run", "--config", file))
-	t.Cleanup(func() { _ = n.Signal(syscall.SIGKILL) }) // no need to wait for its farewell
+	t.Cleanup(func() { _ = n.Signal(syscall.SIGKILL) }) // no need to wait for a graceful shutdown
 	return n
 }
 
-// sees waits for a view.
+// sees waits until the agent's view meets the condition.
 func (n *mapNode) sees(t *testing.T, what string, is func(status.View) bool) (v status.View) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() (err error) {
@@ -94,7 +94,8 @@ func (n *mapNode) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// TestStatusPage has the page of www1 open in Chromium, and Prometheus scraping, while all clients ask www2.
+// TestStatusPage keeps www1's page open in Chromium, with Prometheus scraping, while all clients
+// send requests to www2.
 func TestStatusPage(t *testing.T) {
 	lab.Need(t, "chromium", "prometheus")
 	t.Parallel()
@@ -129,7 +130,7 @@ func TestStatusPage(t *testing.T) {
 		prometheus.has(t, fmt.Sprintf(`backhand_ready{instance=%q}`, www3.addr))
 
 		www3.signal(t, syscall.SIGKILL)
-		www2.sees(t, "a silent one", func(v status.View) bool {
+		www2.sees(t, "a silent node", func(v status.View) bool {
 			return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == hostile && r.State == status.Stale })
 		})
 		shows("#verdict", regexp.QuoteMeta(hostile)+` no beats received since \d\d:`, 3*time.Second)
@@ -150,13 +151,15 @@ func TestStatusPage(t *testing.T) {
 			www1.signal(t, syscall.SIGCONT)
 			shows("#map", `^map as seen by www1.* 2 of 3 `, 0)
 			www1.signal(t, end)
-			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second) // and no verdict behind it
+			// With no verdict after it.
+			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second)
 		}
 		return nil
 	}))
 }
 
-// TestStatusPageWithReleasedAgent: it takes beats that have parts with nothing but the traffic of 64 farms, and is named as not counted.
+// A released agent accepts beats with parts that contain only the traffic of 64 farms. The status
+// page lists that agent as not counted.
 func TestStatusPageWithReleasedAgent(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -171,17 +174,17 @@ func TestStatusPageWithReleasedAgent(t *testing.T) {
 	for i := range 64 {
 		load(t, fmt.Sprintf("http://%s/%d", front.addr, i), 500*time.Millisecond)
 	}
-	other.sees(t, "errors of 64 farms, and who is not counted", func(v status.View) bool {
+	other.sees(t, "errors of 64 farms, and the uncounted node", func(v status.View) bool {
 		return slices.Equal(v.Uncounted, []string{"old"}) && len(slices.DeleteFunc(v.AllFarms, func(f status.FarmFigures) bool { return f.Errors == 0 })) == 64
 	})
 	front.command(t, "drain")
 	v := old.sees(t, "a later beat", func(v status.View) bool { return v.Rows[1].State == status.Draining })
 	if i := slices.IndexFunc(v.Beats.Rejected, func(c status.Count) bool { return c.N > 0 && c.Name != "replay" }); i >= 0 {
-		t.Errorf("the released agent has refused beats: %v", v.Beats.Rejected[i])
+		t.Errorf("the released agent rejected beats: %v", v.Beats.Rejected[i])
 	}
 }
 
-// prometheusAt is the address of one that runs with the files of contrib/monitoring.
+// prometheusAt is the address of a Prometheus that runs with the files in contrib/monitoring.
 type prometheusAt string
 
 func monitoringFile(t *testing.T, name string) string {
@@ -233,7 +236,7 @@ func (p prometheusAt) has(t *testing.T, query string) {
 	})
 }
 
-// check waits until these alerts are on their way, and each panel of the dashboard has something to draw.
+// check waits until the given alerts are pending and every dashboard panel has data.
 func (p prometheusAt) check(t *testing.T, alerts ...string) {
 	t.Helper()
 	for _, name := range alerts {

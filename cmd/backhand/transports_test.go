@@ -19,18 +19,19 @@ import (
 	"backhand/status"
 )
 
-// addr6 is a host's address of IPv6 in these tests.
+// addr6 returns a host's IPv6 address in these tests.
 func addr6(h *lab.Host) netip.Addr { return netip.MustParseAddr(fmt.Sprintf("fd58:4::%d", h.Number)) }
 
-// transportCase is a way by which the agents of a cluster hear one another.
+// transportCase is one way for the agents of a cluster to exchange beats.
 type transportCase struct {
 	name   string
-	addr   func(h *lab.Host) netip.Addr // that agents are reached at
-	gossip string                       // lines of [gossip]
+	addr   func(h *lab.Host) netip.Addr // the address at which agents are reached
+	gossip string                       // [gossip] settings
 }
 
-// A front and two members on hosts of their own, with real agents, hear one another by unicast alone or by IPv6 alone, and
-// serve a load of a few seconds in which one of them leaves and comes back.
+// A load balancer and two members run real agents on separate hosts, and exchange beats only by
+// unicast or only over IPv6. They serve a few seconds of load, during which one member leaves and
+// returns.
 func TestTransportsOnRealHosts(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 4)
@@ -47,9 +48,9 @@ func TestTransportsOnRealHosts(t *testing.T) {
 	for _, tc := range []transportCase{
 		{"unicast peers", addr4, `peers  = ["10.58.4.1:4445", "10.58.4.2:4445", "10.58.4.3:4445"]
 accept = ["10.58.4.0/24"]`},
-		{"a group of IPv6, and agents that are reached by it", addr6, `send   = ["[ff05::db8:4445]:4445,1"]
+		{"an IPv6 group and IPv6 agent addresses", addr6, `send   = ["[ff05::db8:4445]:4445,1"]
 accept = ["fd58:4::/64"]`},
-		{"IPv6 peers beside a group of IPv4", addr6, `send   = ["239.255.221.20:4445,1"]
+		{"IPv6 peers beside an IPv4 group", addr6, `send   = ["239.255.221.20:4445,1"]
 peers  = ["[fd58:4::1]:4445", "[fd58:4::2]:4445", "[fd58:4::3]:4445"]
 accept = ["fd58:4::/64", "10.58.4.0/24"]`},
 	} {
@@ -89,7 +90,7 @@ func (tc *transportCase) serves(t *testing.T, l *lab.Lab) {
 	}
 }
 
-// start starts the agent of a host: of the first one as front, of the others as members.
+// start starts a host's agent. The first host is the load balancer, and the others are members.
 func (tc *transportCase) start(t *testing.T, program, dir string, h *lab.Host) *lab.Process {
 	t.Helper()
 	rest := "[[serve]]\nfarm = \"web\"\norigin = \"http://127.0.0.1:8080\"\n"
@@ -111,7 +112,7 @@ func (tc *transportCase) start(t *testing.T, program, dir string, h *lab.Host) *
 	return p
 }
 
-// seesMembers waits until the front has that many members to choose from.
+// seesMembers waits until the load balancer has the given number of candidates.
 func (tc *transportCase) seesMembers(t *testing.T, visitor *lab.Host, base string, want int) {
 	t.Helper()
 	client := visitor.HTTPClient(t)
@@ -127,13 +128,13 @@ func (tc *transportCase) seesMembers(t *testing.T, visitor *lab.Host, base strin
 			}
 		}
 		if len(up) != want {
-			return fmt.Errorf("the front has %s up, want %d members", strings.Join(up, " and "), want)
+			return fmt.Errorf("the load balancer has %s up, want %d members", strings.Join(up, " and "), want)
 		}
 		return nil
 	})
 }
 
-// viewAt asks an agent what it sees.
+// viewAt returns an agent's view.
 func viewAt(client *http.Client, base string) (v status.View, err error) {
 	res, err := client.Get(base + "/backhand/view.json")
 	if err != nil {

@@ -33,7 +33,7 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	first, download, load := h.pid(), h.begin("/download", h), newCustomers(t, h)
 	load.goOn(h)
 	if done := h.upgrade(); done.OldPID != first || done.PID != h.pid() || done.PID == first || done.Requests < 1 {
-		t.Errorf("from process %d: %+v", first, done)
+		t.Errorf("unexpected result of upgrading process %d: %+v", first, done)
 	}
 	for range *upgradeRounds - 1 {
 		load.goOn(h)
@@ -47,22 +47,22 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	h.must(err)
 	conn.Close()
 
-	// The first process holds up no restart, and takes nothing with it in the end.
+	// The first process does not block a restart, and removes nothing when it finally exits.
 	last := h.pid()
 	h.must(syscall.Kill(last, syscall.SIGTERM))
 	h.until("the agent has ended", func() bool { return hasEnded(last) })
 	if left, _ := filepath.Glob(filepath.Join(h.dir, "*.sock")); left != nil {
-		t.Errorf("it has left %v", left)
+		t.Errorf("leftover sockets: %v", left)
 	}
 	h.start("")
 	close(h.finish)
 	if got := <-download; got != "from www1" {
-		t.Errorf("the download: %s", got)
+		t.Errorf("the download returned %s, want \"from www1\"", got)
 	}
 	h.until("the first process has ended", func() bool { return hasEnded(first) })
 	h.do("status")
 	if log, _ := os.ReadFile(filepath.Join(h.dir, "access")); int64(bytes.Count(log, []byte("\n"))) != load.served.Load()+1 {
-		t.Errorf("the access log has %d lines of the download and %v", bytes.Count(log, []byte("\n")), load)
+		t.Errorf("the access log has %d lines, want one for the download and one per request of %v", bytes.Count(log, []byte("\n")), load)
 	}
 }
 
@@ -80,13 +80,13 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"the program is gone", program(h.file + ".gone"), exitError, "cannot start " + h.program + ": no such file"},
-		{"it is no program", program(h.file), exitError, "cannot start " + h.program + ": permission denied"},
-		{"it fails", program("/bin/false"), exitError, "exited ("},
-		{"it does nothing", program("/bin/true"), exitError, "exited ("},
-		{"the file has a mistake", file("[proxy]\ntrys = 2\n"), exitUsage, "backhand.toml:13"},
-		{"a new port is taken", file(takenListener(t)), exitError, "the port is in use"},
-		{"the file has another state_dir", func() {
+		{"the binary is missing", program(h.file + ".gone"), exitError, "cannot start " + h.program + ": no such file"},
+		{"the binary is not a program", program(h.file), exitError, "cannot start " + h.program + ": permission denied"},
+		{"the binary fails", program("/bin/false"), exitError, "exited ("},
+		{"the binary does nothing", program("/bin/true"), exitError, "exited ("},
+		{"the configuration is invalid", file("[proxy]\ntrys = 2\n"), exitUsage, "backhand.toml:13"},
+		{"a new port is in use", file(takenListener(t)), exitError, "the port is in use"},
+		{"the configuration has another state_dir", func() {
 			other := *h
 			other.state += "2"
 			other.write("")
@@ -97,14 +97,14 @@ func TestFailedUpgradeLeavesTheAgentServing(t *testing.T) {
 			t.Errorf("%s: exit code %d, %q; want %d, %q", row.what, code, out, row.code, row.want)
 		}
 		if h.pid() != pid || !h.finds("upgrade") {
-			t.Errorf("%s: process %d finds %+v", row.what, h.pid(), h.view().Findings)
+			t.Errorf("%s: process %d has the findings %+v, want the old process and an upgrade finding", row.what, h.pid(), h.view().Findings)
 		}
 		load.goOn(h)
 		h.link(agenttest.BuildAgent(t))
 		h.write("")
 	}
 	if out := h.do("upgrade"); !strings.Contains(out, fmt.Sprint("the agent is now process ", h.pid())) || h.finds("upgrade") {
-		t.Errorf("once all is well: %q, %+v", out, h.view().Findings)
+		t.Errorf("valid upgrade: got %q and findings %+v, want success", out, h.view().Findings)
 	}
 }
 
@@ -139,7 +139,8 @@ func TestUpgradeToAProgramThatHangs(t *testing.T) {
 	h.do("drain")
 }
 
-// engineWith returns the part of a file by which an engine at that URL knows so many physicals: app0 and so on.
+// engineWith returns the settings for an Athena API at the URL with the given number of static
+// servers, named app0 and so on.
 func engineWith(physicals int) (text, url string) {
 	addr := ownAddress()
 	text = fmt.Sprintf("[athena]\nlisten = %q\n[[farm]]\nname = \"jobs\"\nmember = [\n", addr)
@@ -177,11 +178,12 @@ func TestUpgradeKeepsRuntimeState(t *testing.T) {
 	h.sees(status.Draining, h)
 	want := "off3" + strings.Repeat("on3", physicals-1) + "drain7"
 	if got := strings.ReplaceAll(h.get(engine+"status/phys?f=%o%l"), "\n", ""); got != want {
-		t.Errorf("the successor knows %s", got)
+		t.Errorf("the new process has the wrong states: %s", got)
 	}
 }
 
-// The test is the service manager: it holds the socket, is told which process is the agent, and must be its parent.
+// The test acts as the service manager. It holds the socket, is notified of the agent's PID, and
+// must be the new process's parent.
 func TestUpgradeUnderAServiceManager(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -194,7 +196,7 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 		b := make([]byte, 256)
 		h.must(manager.SetDeadline(time.Now().Add(30 * time.Second)))
 		if n, _, err := manager.ReadFrom(b); err != nil || string(b[:n]) != want {
-			t.Fatalf("the manager hears %q, %v; want %q", bytes.TrimRight(b, "\x00"), err, want)
+			t.Fatalf("the manager received %q, %v; want %q", bytes.TrimRight(b, "\x00"), err, want)
 		}
 	}
 	stop := h.start(socketPassed+" NOTIFY_SOCKET="+manager.LocalAddr().String(), h.socket())
@@ -214,11 +216,11 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 	simple := install(t, "www2", "")
 	simple.start("unset NOTIFY_SOCKET; export SYSTEMD_EXEC_PID=$$")
 	if _, out := simple.command("upgrade"); !strings.Contains(out, "Type=notify") {
-		t.Errorf("where the manager cannot be told: %s", out)
+		t.Errorf("without a notification socket: got %s, want advice about Type=notify", out)
 	}
 }
 
-// socketPassed tells an agent of the socket that it is started with, as backhand.socket does.
+// socketPassed tells an agent about its inherited socket, as backhand.socket does.
 const socketPassed = "export LISTEN_PID=$$ LISTEN_FDS=1"
 
 // socket opens the host's port.
@@ -232,7 +234,8 @@ func (h *installed) socket() *os.File {
 	return f
 }
 
-// hopping returns a file, up to the transport, by which every request goes to another host, proved by keys.
+// hopping returns a configuration, without the transport, that sends every request to another host
+// as a signed hop.
 func hopping(t *testing.T, interval string) string {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(agenttest.BuildAgent(t), "keygen", keys).CombinedOutput(); err != nil {
@@ -246,7 +249,8 @@ func onLoopback(t *testing.T) string {
 	return fmt.Sprintf("send = [\"239.255.221.20:%s,0\"]\ninterface = \"lo\"\n", freePort(t))
 }
 
-// Requests wait for their heads, in both directions, for more beats than a node may be silent and a proof may be old.
+// Requests in both directions wait for their response headers for more beats than a node may be
+// silent or a signature stays valid.
 func TestPeersNoticeNoUpgrade(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -274,25 +278,26 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 	there, back, load := one.begin("/slow", two), two.begin("/slow", one), newCustomers(t, one, two)
 
 	one.write(text + takenListener(t))
-	if _, out := one.command("upgrade"); !strings.Contains(out, "the port is in use") { // when it has fallen silent already
+	// It has already stopped sending beats.
+	if _, out := one.command("upgrade"); !strings.Contains(out, "the port is in use") {
 		t.Fatal(out)
 	}
 	one.write(text)
 	sent := one.view().Beats.Sent
-	one.until("it beats again", func() bool { return one.view().Beats.Sent > sent+1 })
+	one.until("it sends beats again", func() bool { return one.view().Beats.Sent > sent+1 })
 	one.upgrade()
-	one.until("many beats are out", func() bool { return one.view().Beats.Sent > 13 })
+	one.until("many beats have been sent", func() bool { return one.view().Beats.Sent > 13 })
 	close(one.finish)
 	close(two.finish)
 	if a, b := <-there, <-back; a != "www2" || b != "www1" {
-		t.Errorf("the requests that have waited: %s; %s", a, b)
+		t.Errorf("the waiting requests returned %s and %s, want www2 and www1", a, b)
 	}
 	load.leave()
 	for _, word := range []string{
 		"leaving", "shutting down", "not signed", "no valid signature", "this node's id", "relearned",
 	} {
 		if strings.Contains(one.logged()+two.logged(), word) {
-			t.Errorf("somebody has logged %q", word)
+			t.Errorf("an agent has logged %q", word)
 		}
 	}
 }
@@ -334,7 +339,8 @@ func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 	go func() { _ = static.Serve(ln) }()
 }
 
-// Agents as they were released know no upgrade: they are restarted behind their sockets, one by one, and upgraded from then on.
+// Released agents do not support upgrade. They are restarted one by one with their sockets held
+// open, and upgraded from then on.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	lab.Long(t)
 	released := agenttest.BuildReleased(t)
@@ -363,7 +369,7 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	for i, h := range hosts {
 		h.link(agenttest.BuildAgent(t))
 		if _, out := h.command("upgrade"); !strings.Contains(out, "systemctl restart") {
-			t.Errorf("an agent as it was released: %s", out)
+			t.Errorf("upgrading a released agent: got %s, want advice to restart", out)
 		}
 		restarts[i]()
 		whole()
@@ -376,13 +382,13 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	}
 	hosts[0].link(released)
 	if _, out := hosts[0].command("upgrade"); !strings.Contains(out, "the old process is still serving") {
-		t.Errorf("back to the release: %s", out)
+		t.Errorf("downgrading to the release: got %s, want the old process to keep serving", out)
 	}
 	whole()
 	t.Logf("and upgrades: %v", load)
 }
 
-// takenListener returns a [[listen]] whose port is another program's.
+// takenListener returns a [[listen]] table whose port is in use.
 func takenListener(t *testing.T) string {
 	other := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(other.Close)

@@ -19,8 +19,8 @@ import (
 	"backhand/status"
 )
 
-// inManual returns the example of that language in the manual's page about other programs that has the words, so that what
-// people copy is what was tried.
+// inManual returns the example from the manual's web server page that is in the given language and
+// contains the words. This way the test runs exactly what users copy.
 func inManual(t *testing.T, language, words string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/docs/web-servers.md")
@@ -36,11 +36,12 @@ func inManual(t *testing.T, language, words string) string {
 	return ""
 }
 
-// startFPM starts a php-fpm with a pool that grows and one that does not, each with its status page, and returns their sockets.
+// startFPM starts php-fpm with a dynamic and a static pool, each with a status page, and returns
+// their sockets.
 func startFPM(t *testing.T, h *lab.Host) (grows, fixed string) {
 	t.Helper()
 	lab.Need(t, "php-fpm")
-	dir, err := os.MkdirTemp("", "backhand-fpm-") // where www-data may go
+	dir, err := os.MkdirTemp("", "backhand-fpm-") // accessible to www-data
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func startFPM(t *testing.T, h *lab.Host) (grows, fixed string) {
 	if err := errors.Join(os.Chmod(dir, 0o755), os.WriteFile(file, []byte(conf), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	program, _ := filepath.Glob("/usr/sbin/php-fpm*") // Need saw that there is one
+	program, _ := filepath.Glob("/usr/sbin/php-fpm*") // lab.Need has found one
 	h.Start(t, program[0], "--nodaemonize", "--fpm-config", file)
 	lab.Eventually(t, 20*time.Second, func() error {
 		_, a := os.Stat(grows)
@@ -68,7 +69,8 @@ func startFPM(t *testing.T, h *lab.Host) (grows, fixed string) {
 	return grows, fixed
 }
 
-// ownFarms is an agent's file for a web server that it reaches in three ways, each a farm and a site of its own.
+// ownFarms configures an agent that reaches one web server in three ways, each with its own farm
+// and site.
 func ownFarms(balancer string, pages [3]string) string {
 	text := fmt.Sprintf(`
 [proxy]
@@ -101,9 +103,10 @@ farm = %[1]q
 	return text
 }
 
-// Apache, nginx and php-fpm with what the manual tells people to write: whom they take for the client behind a balancer that the
-// agents trust, with X-Forwarded-For and with both versions of the PROXY protocol, whose checks find them well; and what is known
-// of their workers.
+// This test runs Apache, nginx and php-fpm with the manual's configurations, behind a load balancer
+// that the agents trust. With X-Forwarded-For and both PROXY protocol versions, it checks the
+// client address that they see and that their health checks pass. It also checks the reported
+// numbers of workers.
 func knowsWebServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx", "php-fpm")
 	c := neighbourhood(t, 2)
@@ -121,7 +124,8 @@ func knowsWebServers(t *testing.T) {
 		block := strings.Replace(inManual(t, "nginx", "fpm-status"), "location = /fpm-status", "location = "+path, 1)
 		return regexp.MustCompile(`unix:\S+;`).ReplaceAllLiteralString(block, "unix:"+socket+";")
 	}
-	// The real address comes from another field on the port with the PROXY protocol, hence another server.
+	// On the PROXY protocol port the real address has another source, so it needs a separate
+	// server.
 	byHeader, byProxy := here(inManual(t, "nginx", "10.58.5.0/24")), inManual(t, "nginx", "proxy_protocol")
 	whoami := "location = /whoami.php { default_type text/plain; return 200 \"label: x\\nremote_addr: $remote_addr\\n\"; }\n"
 	agenttest.StartNginx(t, nginx, site(byHeader+fpm("/grows", grows)+fpm("/fixed", fixed)+
@@ -132,13 +136,13 @@ func knowsWebServers(t *testing.T) {
 	for _, row := range []struct {
 		host    *lab.Host
 		farm    string
-		workers int // 0: not known
+		workers int // 0 if unknown
 	}{
 		{apache, "plain", 32},
 		{apache, "v1", 32},
 		{apache, "v2", 32},
 		{nginx, "plain", 0}, // stub_status has no limit
-		{nginx, "v1", 0},    // 2 processes run, and there may be 7
+		{nginx, "v1", 0},    // 2 processes are running, of at most 7
 		{nginx, "v2", 3},
 	} {
 		t.Run(row.host.Name+" "+row.farm, func(t *testing.T) {
@@ -162,7 +166,8 @@ func knowsWebServers(t *testing.T) {
 	}
 }
 
-// countsWorkers returns an error unless the agent at the host itself has its web server well, and knows of so many workers.
+// countsWorkers returns an error unless the host's own agent sees its web server as healthy, with
+// the given number of workers.
 func (c *seedCluster) countsWorkers(t *testing.T, h *lab.Host, farm string, want int) error {
 	t.Helper()
 	res, err := c.visitor.HTTPClient(t).Get("http://" + h.Addr.String() + "/backhand/view.json")

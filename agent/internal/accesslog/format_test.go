@@ -28,22 +28,22 @@ func TestCombinedLine(t *testing.T) {
 			func(*proxy.Outcome) {},
 			head + `200 512 "-" "curl/7.88.1" www2 1` + tail,
 		},
-		"one answered here": {
+		"a local response": {
 			func(o *proxy.Outcome) {
 				o.Member, o.Attempts, o.Status = nil, 0, 404
 				o.Route, o.Farm, o.Wait, o.Took = "", "", 0, 999*time.Nanosecond
 			},
 			head + `404 512 "-" "curl/7.88.1" - 0 0.000 0.000 - "-"`,
 		},
-		"one served by our own origin": {
+		"served by the local origin": {
 			func(o *proxy.Outcome) { o.Member, o.Self = nil, true },
 			head + `200 512 "-" "curl/7.88.1" self 1` + tail,
 		},
-		"one that took an hour": {
+		"a request that took an hour": {
 			func(o *proxy.Outcome) { o.Took, o.Wait = time.Hour, 1005*time.Microsecond },
 			head + `200 512 "-" "curl/7.88.1" www2 1 3600000.000 1.005 web "/a"`,
 		},
-		"one whose clock went backwards": {
+		"the clock went backwards": {
 			func(o *proxy.Outcome) { o.Took, o.Wait = -time.Second, -1 },
 			head + `200 512 "-" "curl/7.88.1" www2 1 0.000 0.000 web "/a"`,
 		},
@@ -51,19 +51,19 @@ func TestCombinedLine(t *testing.T) {
 			func(o *proxy.Outcome) { o.Route = `www.example.org/a "b" *.php` },
 			head + `200 512 "-" "curl/7.88.1" www2 1 12.345 11.200 web "www.example.org/a \"b\" *.php"`,
 		},
-		"a client that would write lines of its own": {
+		"a client that injects lines": {
 			func(o *proxy.Outcome) { o.UserAgent, o.Referer = "x\"\n1.2.3.4 - -", "\x1b[31m\\é" },
 			head + `200 512 "\x1b[31m\\\xc3\xa9" "x\"\x0a1.2.3.4 - -" www2 1` + tail,
 		},
-		"a client that would write words of its own": {
+		"a client that injects fields": {
 			func(o *proxy.Outcome) { o.Method, o.Target, o.Proto = "G\"T", "/\n", "HTTP/1.1\" 200" },
 			`192.0.2.7 - - [21/Nov/2026:21:33:45 +0000] "G\"T /\x0a HTTP/1.1\" 200" 200 512 "-" "curl/7.88.1" www2 1` + tail,
 		},
-		"a node that would write words of its own": {
+		"a node that injects fields": {
 			func(o *proxy.Outcome) { o.Member, o.Farm = &node.Member{Name: "www2 1\n\"\xff"}, "[w eb\\" },
 			head + `200 512 "-" "curl/7.88.1" www2_1___ 1 12.345 11.200 _w_eb_ "/a"`,
 		},
-		"one that a forward led to a URL": {
+		"a fallback to a URL": {
 			func(o *proxy.Outcome) {
 				const to = "http://www.example.com/sorry.html?why=down"
 				o.Farm, o.Forward, o.Member = "spare", to, &node.Member{Name: to}
@@ -74,17 +74,17 @@ func TestCombinedLine(t *testing.T) {
 			func(o *proxy.Outcome) { o.Client = netip.Addr{} },
 			strings.Replace(head, "192.0.2.7", "-", 1) + `200 512 "-" "curl/7.88.1" www2 1` + tail,
 		},
-		"a client of a Unix socket": {
+		"a Unix socket client": {
 			func(o *proxy.Outcome) { o.Client = netip.IPv4Unspecified() },
 			strings.Replace(head, "192.0.2.7", "-", 1) + `200 512 "-" "curl/7.88.1" www2 1` + tail,
 		},
-		"a request that could not be read": {
+		"a malformed request": {
 			func(o *proxy.Outcome) {
 				*o = proxy.Outcome{Start: o.Start, Client: o.Client, Status: 400, Reason: "malformed"}
 			},
 			`192.0.2.7 - - [21/Nov/2026:21:33:45 +0000] "-" 400 0 "-" "-" - 0 0.000 0.000 - "-"`,
 		},
-		"a zone of its own": {
+		"another time zone": {
 			func(o *proxy.Outcome) { o.Start = o.Start.In(time.FixedZone("", 90*60)) },
 			strings.Replace(head, "21:33:45 +0000", "23:03:45 +0130", 1) + `200 512 "-" "curl/7.88.1" www2 1` + tail,
 		},
@@ -114,7 +114,7 @@ func TestEachLineHasItsOwnTime(t *testing.T) {
 	}
 }
 
-// jsonLine returns the one line that a JSON log makes of an outcome.
+// jsonLine returns the JSON log line for an outcome.
 func jsonLine(t *testing.T, o *proxy.Outcome) string {
 	t.Helper()
 	var got []string
@@ -141,20 +141,20 @@ func TestJSONLine(t *testing.T) {
 		Reason: "refused", Err: errors.New(`www1: "no"`), Forward: "spare",
 	})
 	if d := cmp.Diff(want, got); d != "" {
-		t.Errorf("one that nobody took (-want +got):\n%s", d)
+		t.Errorf("a request that no member accepted (-want +got):\n%s", d)
 	}
 }
 
 func TestJSONLinePreservesClientInput(t *testing.T) {
 	for name, row := range map[string]struct{ wrote, reads string }{
-		"quotes":                     {`a"b\c`, `a"b\c`},
-		"line breaks":                {"a\r\n{}\n", "a\r\n{}\n"},
-		"a line break of Unicode":    {"a\u2028b", "a\u2028b"},
-		"escapes for a terminal":     {"\x1b[31m\x7f\u009b", "\x1b[31m\x7f\u009b"},
-		"marks of writing direction": {"\u202egnp.exe", "\u202egnp.exe"},
-		"letters and more":           {"é€😀", "é€😀"},
-		"bytes that are no UTF-8":    {"a\xffb\xc3", "a\ufffdb\ufffd"},
-		"what would be a key":        {`","status":0,"x":"`, `","status":0,"x":"`},
+		"quotes":                   {`a"b\c`, `a"b\c`},
+		"line breaks":              {"a\r\n{}\n", "a\r\n{}\n"},
+		"a Unicode line separator": {"a\u2028b", "a\u2028b"},
+		"terminal escapes":         {"\x1b[31m\x7f\u009b", "\x1b[31m\x7f\u009b"},
+		"bidirectional text marks": {"\u202egnp.exe", "\u202egnp.exe"},
+		"non-ASCII characters":     {"é€😀", "é€😀"},
+		"invalid UTF-8":            {"a\xffb\xc3", "a\ufffdb\ufffd"},
+		"an injected key":          {`","status":0,"x":"`, `","status":0,"x":"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := outcome()
@@ -175,13 +175,13 @@ func TestJSONLinePreservesClientInput(t *testing.T) {
 				}
 			}
 			if len(got) != numJSONAttrs+1 || got["status"] != 200.0 {
-				t.Errorf("%d keys, status %v", len(got), got["status"])
+				t.Errorf("got %d keys and status %v, want the standard keys and 200", len(got), got["status"])
 			}
 		})
 	}
 }
 
-// FuzzAccessLogLines: whatever a client writes, a line is a line, and what stands beside it is not touched.
+// FuzzAccessLogLines checks that client input cannot split a line or affect neighboring fields.
 func FuzzAccessLogLines(f *testing.F) {
 	f.Add("GET", "/", "HTTP/1.1", "curl", "/a", "www1")
 	f.Add("", "", "", "", "", "")
@@ -194,11 +194,11 @@ func FuzzAccessLogLines(f *testing.F) {
 		for format, line := range map[string]string{"combined": string(new(combinedFormatter).render(o)), "json": jsonLine(t, o)} {
 			body, ends := strings.CutSuffix(line, "\n")
 			if !ends || strings.ContainsFunc(body, func(r rune) bool { return r < ' ' || r >= 0x7f }) {
-				t.Errorf("%s: %q is no line of printable ASCII", format, line)
+				t.Errorf("%s: %q is not a single line of printable ASCII", format, line)
 			}
 			if format == "json" {
 				if !json.Valid([]byte(line)) {
-					t.Errorf("%q is no JSON", line)
+					t.Errorf("%q is not valid JSON", line)
 				}
 				continue
 			}
@@ -236,7 +236,7 @@ func fieldsOf(line string) (fields []string, problem string) {
 	return fields, ""
 }
 
-// logOf is a log whose lines go nowhere.
+// logOf returns a log that discards its lines.
 func logOf(t testing.TB, format string) *writer {
 	return openLog(t, config.Log{Access: "/dev/null", Format: format}, componenttest.DiscardLogger)
 }
@@ -249,7 +249,7 @@ func TestACombinedLineAllocatesNothing(t *testing.T) {
 			l.writeChunks(1)
 		}
 	}
-	for range 2 * chunkSize / 100 { // until both chunks are there
+	for range 2 * chunkSize / 100 { // until both chunks are allocated
 		log()
 	}
 	if n := componenttest.AllocsPerRun(log); n != 0 {
@@ -275,7 +275,8 @@ func BenchmarkAccessLog(b *testing.B) {
 				for i := 0; pb.Next(); i++ {
 					l.Log(o)
 					if i%100 == 0 {
-						runtime.Gosched() // requests have system calls, in which the writer gets its turn
+						// Real requests make system calls, which let the writer run.
+						runtime.Gosched()
 					}
 				}
 			})
@@ -292,7 +293,7 @@ func TestFieldsOf(t *testing.T) {
 		t.Errorf("got %q%s", got, problem)
 	}
 	if _, problem := fieldsOf(`a "b`); problem == "" {
-		t.Error("a quote that is not closed was taken")
+		t.Error("an unclosed quote was accepted")
 	}
 }
 

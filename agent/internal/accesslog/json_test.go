@@ -26,6 +26,6 @@ func TestRequestFromBeforeReloadGetsID(t *testing.T) {
 	cfg.Format = config.LogJSON
 	l.writer.Store(openLog(t, cfg, nil))
 	if l.Add(o); len(o.ID) != 32 {
-		t.Errorf("the ID is %q", o.ID)
+		t.Errorf("got ID %q, want 32 characters", o.ID)
 	}
 }

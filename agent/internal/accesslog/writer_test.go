@@ -34,7 +34,7 @@ func outcome() *proxy.Outcome {
 	}
 }
 
-// openLog opens an access log that is closed at the end of the test; run must be called by the test.
+// openLog opens an access log that is closed when the test ends. The test must call run.
 func openLog(t testing.TB, cfg config.Log, log *slog.Logger) *writer {
 	t.Helper()
 	l := openWriter(cfg, log)
@@ -42,7 +42,7 @@ func openLog(t testing.TB, cfg config.Log, log *slog.Logger) *writer {
 	return l
 }
 
-// aFile is an access log in a file of the test's own.
+// aFile returns an access log that writes to a temporary file.
 func aFile(t testing.TB) config.Log {
 	return config.Log{Access: filepath.Join(t.TempDir(), "access.log")}
 }
@@ -53,7 +53,8 @@ func TestAccessLogReopensAfterRotation(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { l.run(context.Background()) })
 	l.Log(outcome())
-	// Reopening writes what is queued before, so that a line is in the file that was the log when it was logged.
+	// Reopening flushes the queue first, so each line goes to the file that was current when it was
+	// logged.
 	waitForLines(t, l, path, 1)
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
@@ -126,7 +127,7 @@ func TestAccessLogNeverWaits(t *testing.T) {
 		n += w
 	}
 	if n != fit*line {
-		t.Errorf("%d bytes were written of %d lines, want %d", n, fit, fit*line)
+		t.Errorf("wrote %d bytes for %d lines, want %d", n, fit, fit*line)
 	}
 	l.Log(outcome())
 	if l.Lost() != 4 {
@@ -136,7 +137,7 @@ func TestAccessLogNeverWaits(t *testing.T) {
 
 // slowWriter counts the bytes of each write, and waits in them until gate is closed.
 type slowWriter struct {
-	gate chan struct{} // nil: it is not slow
+	gate chan struct{} // nil means no delay
 	mu   sync.Mutex
 	got  []int
 }
@@ -173,11 +174,11 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 		t.Errorf("%d lines counted as lost, want 2000", l.Lost())
 	}
 	if f := l.failure.Load(); f == nil || !strings.Contains(f.Text, "no space left") {
-		t.Errorf("the finding is %+v", f)
+		t.Errorf("got finding %+v, want \"no space left\"", f)
 	}
 }
 
-// fullDisk takes room bytes of what is written, and then no more until it gets new room.
+// fullDisk accepts room bytes and then fails until room is increased.
 type fullDisk struct {
 	bytes.Buffer
 	room int
@@ -205,8 +206,8 @@ func TestPartialWriteCorruptsNoOtherLine(t *testing.T) {
 		}
 		l.writeChunks(l.queue.pendingChunks())
 	}
-	three() // one gets out, one in parts
-	three() // no room even for the end of that line
+	three() // one is written fully and one partly
+	three() // no space even for the rest of that line
 	disk.room = 1 << 20
 	three()
 	if want := line + line[:20] + "\n" + line + line + line; disk.String() != want {
@@ -228,18 +229,18 @@ func TestAccessLogBoundsMemory(t *testing.T) {
 			l := openLog(t, cfg, componenttest.DiscardLogger)
 			l.Log(o)
 			if n := len(l.queue.chunks[0]); n > 25*maxFieldBytes {
-				t.Errorf("a line of %d bytes", n)
+				t.Errorf("a line has %d bytes, which exceeds the limit", n)
 			}
-			for i := 0; i < 1000 && l.Lost() < 10; i++ { // nobody writes
+			for i := 0; i < 1000 && l.Lost() < 10; i++ { // the writer is not running
 				l.Log(o)
 			}
 			held := 0
 			for _, c := range l.queue.chunks {
 				held += cap(c)
 			}
-			// What a chunk has no room for any more is less than a line.
+			// The unused space in a chunk is less than one line.
 			if held > 2*maxQueueBytes || l.Lost() == 0 {
-				t.Errorf("%d bytes wait, %d lines were lost", held, l.Lost())
+				t.Errorf("%d bytes are queued and %d lines were lost, want a bounded queue and some loss", held, l.Lost())
 			}
 		})
 	}
@@ -261,7 +262,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 						o.Target = fmt.Sprintf("/%d/%d;", w, i)
 						l.Log(o)
 						if i%100 == 0 {
-							l.Reopen() // the file is where it was, so that nothing changes
+							l.Reopen() // the file was not rotated, so nothing changes
 						}
 					}
 				})
@@ -283,7 +284,7 @@ func TestEveryRequestHasItsLine(t *testing.T) {
 				seen[target]++
 			}
 			if len(seen) != workers*each || strings.Count(string(text), "\n") != workers*each {
-				t.Errorf("%d lines of %d requests, want %d", strings.Count(string(text), "\n"), len(seen), workers*each)
+				t.Errorf("got %d lines for %d requests, want %d", strings.Count(string(text), "\n"), len(seen), workers*each)
 			}
 			if l.Lost() != 0 {
 				t.Errorf("%d lines were lost", l.Lost())
@@ -310,7 +311,7 @@ func waitForLines(t *testing.T, l *writer, path string, n int) {
 	lab.Eventually(t, 10*time.Second, func() error {
 		l.Reopen()
 		if got := lines(t, path); got < n {
-			return fmt.Errorf("%d lines of %d", got, n)
+			return fmt.Errorf("got %d lines, want %d", got, n)
 		}
 		return nil
 	})
@@ -325,7 +326,7 @@ func lines(t *testing.T, path string) int {
 	return strings.Count(string(text), "\n")
 }
 
-// A log that cannot be opened keeps nobody from being served: its lines are lost until it can be.
+// A log that cannot be opened does not prevent serving. Its lines are lost until it opens.
 func TestAccessLogThatOpensLater(t *testing.T) {
 	inTheWay := filepath.Join(t.TempDir(), "log")
 	if err := os.WriteFile(inTheWay, nil, 0o600); err != nil {
@@ -338,7 +339,7 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 		l.Log(outcome())
 		time.Sleep(flushInterval + time.Millisecond)
 		if l.Lost() != 1 {
-			t.Errorf("%d lines were lost", l.Lost())
+			t.Errorf("%d lines were lost, want 1", l.Lost())
 		}
 		if err := os.Remove(inTheWay); err != nil {
 			t.Fatal(err)
@@ -347,7 +348,7 @@ func TestAccessLogThatOpensLater(t *testing.T) {
 		l.Log(outcome())
 		time.Sleep(flushInterval)
 		if n := lines(t, l.path); n != 1 || l.Lost() != 1 {
-			t.Errorf("then %d lines are there, and %d lost", n, l.Lost())
+			t.Errorf("after the log opened: got %d lines and %d lost, want 1 and 1", n, l.Lost())
 		}
 	})
 }
@@ -370,7 +371,7 @@ func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
 	w.reopenFile()
 	l.AddStatus(&with, time.Now())
 	if len(without.Findings) != 1 || len(with.Findings) != 0 {
-		t.Errorf("without a reader %+v, with one %+v", without.Findings, with.Findings)
+		t.Errorf("got %+v without a reader and %+v with one, want a finding only without", without.Findings, with.Findings)
 	}
 }
 

@@ -27,8 +27,9 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// runAuthority is the program of host 5: pebble, which puts its challenges to host 4. It says each order, and wants those
-// certificates renewed for which there is a file in dir. It delays downloads while dir has a file "hold".
+// runAuthority is the program on host 5. It runs pebble, which sends its challenges to host 4. It
+// prints each order and asks for renewal of the certificates that have a file in dir. It delays
+// downloads while dir has a file "hold".
 func runAuthority(dir string) error {
 	pebble, root, _, err := newPebble("10.58.4.4", 80, "")
 	if err != nil {
@@ -92,7 +93,7 @@ certificates = ["auto"]
 max_body = "100B"
 `
 
-// fronts are real agents on the hosts 1 to 4, whose ids are in that order.
+// fronts is a set of real agents on hosts 1 to 4, with node IDs in that order.
 type fronts struct {
 	t            *testing.T
 	lab          *lab.Lab
@@ -126,7 +127,7 @@ func (f *fronts) kill(hosts ...int) {
 	}
 }
 
-// served returns what a client that checks it is shown.
+// served returns the certificate that a verifying client receives.
 func (f *fronts) served(i int) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
@@ -142,7 +143,7 @@ func (f *fronts) served(i int) (*x509.Certificate, error) {
 	return client.ConnectionState().PeerCertificates[0], nil
 }
 
-// agree waits until the hosts serve one certificate, which is not the old one.
+// agree waits until the hosts all serve the same certificate, which must differ from old.
 func (f *fronts) agree(old *x509.Certificate, hosts ...int) (leaf *x509.Certificate) {
 	f.t.Helper()
 	lab.Eventually(f.t, 2*time.Minute, func() error {
@@ -211,7 +212,7 @@ func TestNodesShareCertificateFromPebble(t *testing.T) {
 	f.kill(3, 4)
 	f.start(4, 3, 2, 1)
 	if !f.agree(first, 1, 2, 3, 4).Equal(second) {
-		t.Error("after the restart there is another certificate")
+		t.Error("the certificate changed after the restart")
 	}
 	f.wantOrders("all have restarted, one with an old certificate, and one has joined", 2)
 	out, err := exec.Command(f.program, "status", "--json", "--state-dir", f.dir+"/1").Output()
@@ -219,7 +220,7 @@ func TestNodesShareCertificateFromPebble(t *testing.T) {
 	var view status.View
 	f.must(json.Unmarshal(out, &view))
 	if c := view.Certificates; len(c) != 1 || c[0].Names[0] != site || !c[0].Until.Equal(second.NotAfter) || c[0].OrderedBy != "front3" && c[0].OrderedBy != "front4" {
-		t.Errorf("the map of the newcomer has %+v", c)
+		t.Errorf("the new node's status page has the wrong certificate: %+v", c)
 	}
 
 	nft := func(rules string) { f.must(f.lab.Host(1).Command(t.Context(), "nft", rules).Run()) }

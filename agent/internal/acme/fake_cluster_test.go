@@ -23,7 +23,7 @@ const (
 	day  = 24 * time.Hour
 )
 
-// world is fronts and an authority in memory, on the clock of synctest.
+// world simulates load balancers and a CA in memory, on the synctest clock.
 type world struct {
 	t        *testing.T
 	settings Settings
@@ -35,11 +35,11 @@ type world struct {
 	mu       sync.Mutex
 	running  map[int]*Manager
 	boots    map[int]uint64
-	apart    int                        // the front that hears no other
-	fault    func(by int) *orderFailure // of the authority
-	takes    time.Duration              // for an order
-	backdate time.Duration              // by which the authority's clock is behind
-	revoked  time.Time                  // certificates from before are to be renewed
+	apart    int                        // the node that is partitioned from the others
+	fault    func(by int) *orderFailure // the CA's failure
+	takes    time.Duration              // the duration of an order
+	backdate time.Duration              // how far the CA's clock is behind
+	revoked  time.Time                  // older certificates must be renewed
 	tries    []try
 	messages [][]byte
 
@@ -113,7 +113,7 @@ func (w *world) stop(fronts ...int) {
 	}
 }
 
-// beforeRenewal has three fronts get a certificate, and goes to ten minutes before it is due.
+// beforeRenewal lets three nodes get a certificate, and advances to ten minutes before its renewal.
 func (w *world) beforeRenewal() {
 	w.start(1, 2, 3)
 	w.pass(time.Minute)
@@ -124,7 +124,7 @@ func (w *world) beforeRenewal() {
 	w.wantOrders(1)
 }
 
-// wantOrders says who has tried, in that order.
+// wantOrders checks which nodes attempted an order, and in what sequence.
 func (w *world) wantOrders(want ...int) {
 	w.t.Helper()
 	var got []int
@@ -132,7 +132,7 @@ func (w *world) wantOrders(want ...int) {
 		got = append(got, o.by)
 	}
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("the fronts %v have ordered, want %v", got, want)
+		w.t.Fatalf("nodes %v have ordered, want %v", got, want)
 	}
 }
 
@@ -141,25 +141,26 @@ func (w *world) allTries() (all []try) {
 	return all
 }
 
-// wantShared says that all serve the same certificates, which have most of their life before them, and see nothing wrong.
+// wantShared checks that all nodes serve the same certificates, that these have most of their
+// lifetime left, and that there are no findings.
 func (w *world) wantShared() {
 	w.t.Helper()
 	for i, m := range w.running {
 		states, wrong := m.Report()
 		for _, st := range states {
 			if time.Until(st.NotAfter) < 80*day || st.LastError != "" || wrong != nil {
-				w.t.Fatalf("front %d at %v: %+v, %v", i, time.Now(), st, wrong)
+				w.t.Fatalf("node %d at %v: %+v, %v", i, time.Now(), st, wrong)
 			}
 			for j, other := range w.running {
 				if c := other.Certificate(st.Name); c == nil || !c.Leaf.Equal(m.Certificate(st.Name).Leaf) {
-					w.t.Fatalf("the fronts %d and %d differ for %s", i, j, st.Name)
+					w.t.Fatalf("nodes %d and %d have different certificates for %s", i, j, st.Name)
 				}
 			}
 		}
 	}
 }
 
-// inhabitant is the world as one front meets it.
+// inhabitant is one node's view of the world.
 type inhabitant struct {
 	*world
 	i int

@@ -28,13 +28,13 @@ func TestOneOrderServesRestartedAndNewNodes(t *testing.T) {
 		w.wantShared()
 		w.wantOrders(2)
 		if states, _ := w.running[1].Report(); states[0].OrderedBy != "front2" {
-			w.t.Errorf("the newcomer reports %+v", states)
+			w.t.Errorf("the new node reports %+v, want OrderedBy front2", states)
 		}
 		if st, err := os.Stat(w.dirs[1] + "/" + site + ".json"); err != nil || st.Mode() != 0o600 {
-			w.t.Errorf("its file: %v, %v", st, err)
+			w.t.Errorf("stored file: got %v, %v, want mode 0600", st, err)
 		}
 		if all := bytes.Join(w.messages, nil); bytes.Contains(all, []byte("PRIVATE KEY")) || bytes.Contains(all, []byte(site)) {
-			w.t.Error("who has only the keys of the channel can read what fronts share")
+			w.t.Error("the channel keys alone suffice to read the shared certificates")
 		}
 	})
 }
@@ -49,7 +49,7 @@ func TestNextNodeRenewsForDeadNode(t *testing.T) {
 		w.pass(time.Hour)
 		w.wantShared()
 		if w.wantOrders(1, 2); !w.allTries()[1].replaces {
-			w.t.Error("the renewal does not say which certificate it replaces")
+			w.t.Error("the renewal does not name the certificate that it replaces")
 		}
 	})
 }
@@ -91,7 +91,7 @@ func TestCAOutageOfOneDay(t *testing.T) {
 		w.pass(day)
 		for i, m := range w.running {
 			if states, _ := m.Report(); m.Certificate(site) == nil || !strings.Contains(states[0].LastError, "connection refused") {
-				w.t.Errorf("front %d does not serve on, and say why there is no new one: %+v", i, states)
+				w.t.Errorf("node %d must keep serving and report why renewal fails: %+v", i, states)
 			}
 		}
 		if n := len(w.allTries()); n > 100 {
@@ -105,10 +105,10 @@ func TestCAOutageOfOneDay(t *testing.T) {
 
 func TestOrderRateLimit(t *testing.T) {
 	for when, meanwhile := range map[string]func(*world){
-		"while nothing is done": func(*world) {},
-		"through reloads":       func(w *world) { w.reload(1, 2, 3) },
-		"through crashes":       func(w *world) { w.stop(1, 2, 3); w.start(1, 2, 3) },
-		"with a disk that is always new": func(w *world) {
+		"without intervention": func(*world) {},
+		"through reloads":      func(w *world) { w.reload(1, 2, 3) },
+		"through crashes":      func(w *world) { w.stop(1, 2, 3); w.start(1, 2, 3) },
+		"with an empty disk at each start": func(w *world) {
 			w.stop(1)
 			os.RemoveAll(w.dirs[1])
 			w.start(1)
@@ -124,11 +124,11 @@ func TestOrderRateLimit(t *testing.T) {
 				}
 				all := w.allTries()
 				if len(all) <= maxOrdersPerHour {
-					w.t.Fatalf("it was given up: %v", all)
+					w.t.Fatalf("the node gave up ordering: %v", all)
 				}
 				for i, o := range all[maxOrdersPerHour:] {
 					if o.at.Sub(all[i].at) < time.Hour {
-						w.t.Fatalf("more than %d in an hour: %v", maxOrdersPerHour, all)
+						w.t.Fatalf("more than %d orders in an hour: %v", maxOrdersPerHour, all)
 					}
 				}
 			})
@@ -193,11 +193,11 @@ func TestOldCertificateServesDuringCAChange(t *testing.T) {
 		old := w.running[1].Certificate(site)
 		w.settings.Directory = "https://other.test/dir"
 		if w.reload(1); !w.running[1].Certificate(site).Leaf.Equal(old.Leaf) {
-			w.t.Error("the old one is gone")
+			w.t.Error("the old certificate is no longer served")
 		}
 		w.pass(time.Minute)
 		if w.wantOrders(1, 1); w.running[1].Certificate(site).Leaf.Equal(old.Leaf) || w.allTries()[1].replaces {
-			w.t.Error("the old one is served still, or was named to who does not know it")
+			w.t.Error("the old certificate is still served, or the new CA was asked to replace it")
 		}
 	})
 }
@@ -227,7 +227,7 @@ func TestOnlyNodesWithTheNameOrderAndReceiveIt(t *testing.T) {
 		w.start(2, 3)
 		w.pass(25 * time.Second)
 		if len(w.allTries()) != 2 || w.running[1].Certificate("shop.example.test") != nil {
-			w.t.Errorf("orders %v, or a front has a key that it does not need", w.allTries())
+			w.t.Errorf("got orders %v, want 2, and no key on a node that does not need it", w.allTries())
 		}
 		w.stop(1)
 		w.wantShared()
@@ -255,7 +255,7 @@ func TestDiskFailureLosesNoCertificate(t *testing.T) {
 		w.start(1, 2)
 		w.pass(time.Minute)
 		if _, wrong := w.running[1].Report(); w.running[1].Certificate("") == nil || !strings.Contains(fmt.Sprint(wrong), "cannot store certificates") {
-			w.t.Errorf("nothing is served, or the findings are %v", wrong)
+			w.t.Errorf("no certificate is served, or the findings %v lack the storage error", wrong)
 		}
 		os.Remove(w.dirs[1])
 		w.running[1].FlushUnsaved()
@@ -277,16 +277,16 @@ func TestChallengesAreAnsweredOnlyForOurNamesAndRealTokens(t *testing.T) {
 		return m.Challenge(host, token)
 	}
 	if first := answer(site, token); !strings.HasPrefix(first, token+".") || answer(site, token) != first {
-		t.Errorf("the answer is %q, or another one after a restart", first)
+		t.Errorf("the response %q is invalid or changes after a restart", first)
 	}
 	for _, q := range [][2]string{{"other.test", token}, {site, "short"}, {site, "<b>" + token}, {site, token + "\n"}, {site, strings.Repeat(token, 9)}} {
 		if got := answer(q[0], q[1]); got != "" {
-			t.Errorf("%q is answered by %q", q, got)
+			t.Errorf("%q got the response %q, want none", q, got)
 		}
 	}
 }
 
-// FuzzRecord reads a text as a file of ours, and as what another front says.
+// FuzzRecord parses its input both as a stored file and as a message from another node.
 func FuzzRecord(f *testing.F) {
 	b := pemBundle{PEM: issue(site, time.Now())}
 	c, _ := b.parse(site)

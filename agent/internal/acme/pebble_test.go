@@ -37,8 +37,9 @@ func TestMain(m *testing.M) {
 	lab.MostlyWaiting(m)
 }
 
-// newPebble returns Let's Encrypt's authority for tests, and its root in PEM. It asks a name server of its own, by which only
-// site has an address. If eabKey is not empty, it requires external account binding with the key ID "kid".
+// newPebble returns Let's Encrypt's test CA and its root in PEM. It uses its own name server, which
+// resolves only site. If eabKey is not empty, it requires external account binding with the key ID
+// "kid".
 func newPebble(address string, port int, eabKey string) (_ http.Handler, root []byte, names io.Closer, err error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -124,16 +125,16 @@ func TestOrdersAtPebble(t *testing.T) {
 		return c.pair.Leaf, nil
 	}
 
-	if _, f := order("at an authority that is not trusted", with(front, "one"), nil, 0, "acme.ca"); f.ordered {
-		t.Error("that counts as an order")
+	if _, f := order("untrusted CA", with(front, "one"), nil, 0, "acme.ca"); f.ordered {
+		t.Error("an attempt at an untrusted CA counts as an order")
 	}
 	roots = x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	_, f := order("while a front with another secret is asked", with(New(Config{}), "two"), nil, 1, "the same acme.secret")
+	_, f := order("challenge reaches a node with another secret", with(New(Config{}), "two"), nil, 1, "the same acme.secret")
 	if f.fate != orderOver {
 		t.Errorf("an order with a failed validation is kept: %+v", f)
 	}
-	leaf, _ := order("while another front is asked", with(New(Config{}), "one"), nil, 1, "")
+	leaf, _ := order("challenge reaches another node", with(New(Config{}), "one"), nil, 1, "")
 	if a, err := with(front, "one").renewalInfo(t.Context(), leaf); err != nil || !a.until.After(a.from) || a.retryAfter < time.Hour {
 		t.Errorf("advice %+v, %v", a, err)
 	}

@@ -20,7 +20,7 @@ import (
 	"backhand/status/athena"
 )
 
-// The load averages of a beat are the same until the next one.
+// A node's load averages do not change between beats.
 func TestAthenaQueriesForNodesAreCountedUntilTheirNextBeat(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byLoad"})
 	if errs != nil {
@@ -45,13 +45,14 @@ func TestAthenaQueriesForNodesAreCountedUntilTheirNextBeat(t *testing.T) {
 		e.chooseMembers(cfg, snap.Farm("web"), &athena.Question{Farm: "web", Members: 1}, s, &c)
 		by[c.Members[0].Name]++
 	}
-	if by["www1"] < 103 || by["www2"] < 103 || by["www3"] < 98 { // ten for the others until their load is 6, too
+	// The others get ten, until their load is also 6.
+	if by["www1"] < 103 || by["www2"] < 103 || by["www3"] < 98 {
 		t.Errorf("chose %v", by)
 	}
 }
 
-// Whatever is added and done, in whatever order, what is under way is what was added, is not done and has not lasted long enough:
-// that is found out at the end of the tenth of a second in which it has.
+// For any order of adding and finishing, the outstanding assignments are those that were added and
+// have neither finished nor expired. Expiry takes effect at the end of its 100 ms interval.
 func TestAssignments(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		start := time.Unix(1000, 0)
@@ -74,7 +75,7 @@ func TestAssignments(t *testing.T) {
 				ends[i] = append(ends[i], least.Truncate(bucketWidth)+bucketWidth)
 			case "done":
 				if did := a.finishOldest(lives[i], start.Add(at)); did != (len(ends[i]) > 0) {
-					t.Fatalf("of %d it ended one: %v", len(ends[i]), did)
+					t.Fatalf("with %d outstanding, finishOldest = %v", len(ends[i]), did)
 				}
 				slices.Sort(ends[i])
 				ends[i] = ends[i][min(1, len(ends[i])):]
@@ -87,7 +88,7 @@ func TestAssignments(t *testing.T) {
 			expire()
 			for i, l := range lives {
 				if n := int(l.Outstanding()); n != len(ends[i]) {
-					t.Fatalf("%d are under way at member %d, want %d", n, i, len(ends[i]))
+					t.Fatalf("%d assignments are outstanding on member %d, want %d", n, i, len(ends[i]))
 				}
 			}
 		}
@@ -101,7 +102,7 @@ func TestAssignmentsDropIdleMembers(t *testing.T) {
 		a.add(&node.Live{}, time.Second, now)
 	}
 	if a.expire(now.Add(time.Hour)); len(a.byMember) != 0 {
-		t.Errorf("%d members are kept", len(a.byMember))
+		t.Errorf("%d members remain, want 0", len(a.byMember))
 	}
 }
 
@@ -116,10 +117,10 @@ func TestExpectedServiceTime(t *testing.T) {
 		of   node.Member
 		want time.Duration
 	}{
-		{"nobody knows", node.Member{Live: &node.Live{}}, time.Second},
-		{"as the node says", node.Member{Live: answered(time.Minute), Service: &node.Service{Mu: 4}}, 250 * time.Millisecond},
-		{"a node that says nonsense", node.Member{Live: &node.Live{}, Service: &node.Service{Mu: 1e-300}}, 10 * time.Second},
-		{"as requests took", node.Member{Live: answered(300 * time.Millisecond)}, 300 * time.Millisecond},
+		{"unknown", node.Member{Live: &node.Live{}}, time.Second},
+		{"reported by the node", node.Member{Live: answered(time.Minute), Service: &node.Service{Mu: 4}}, 250 * time.Millisecond},
+		{"an invalid report from the node", node.Member{Live: &node.Live{}, Service: &node.Service{Mu: 1e-300}}, 10 * time.Second},
+		{"measured from requests", node.Member{Live: answered(300 * time.Millisecond)}, 300 * time.Millisecond},
 	} {
 		if got := expectedServiceTime(&row.of); got != row.want {
 			t.Errorf("%s: %v, want %v", row.name, got, row.want)
@@ -141,27 +142,28 @@ func TestLocalStatistics(t *testing.T) {
 	}
 	for _, bad := range []node.Stat{{Name: "", Value: 1}, {Name: "a\nb", Value: 1}, {Name: "x", Value: -1}, {Name: "x", Value: math.NaN()}} {
 		if err := push(now, node.Stat{Name: "ok", Value: 1}, bad); err == nil {
-			t.Errorf("%+v was taken", bad)
+			t.Errorf("the invalid statistic %+v was accepted", bad)
 		}
 	}
 	if err := o.update([]node.Stat{{Name: "ok", Value: 1}}, now, func() error { return fmt.Errorf("no") }); err == nil || err.Error() != "no" {
 		t.Errorf("got %v", err)
 	}
-	if err := push(now, node.Stat{Name: "queue", Value: 9, At: now.Add(-time.Second)}); err != nil { // older than what is known
+	// Older than the stored value.
+	if err := push(now, node.Stat{Name: "queue", Value: 9, At: now.Add(-time.Second)}); err != nil {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(want, o.list(now)); d != "" {
-		t.Errorf("what was not taken changed something (-want +got):\n%s", d)
+		t.Errorf("a rejected push changed the statistics (-want +got):\n%s", d)
 	}
 	if got := o.list(now.Add(localStatTTL - time.Minute)); len(got) != 1 || got[0].Name != "queue" {
-		t.Errorf("later there are %v", got)
+		t.Errorf("shortly before the TTL: got %v, want only queue", got)
 	}
 	if got := o.list(now.Add(localStatTTL)); len(got) != 0 || len(first) != 2 || first[0].Name != "db" {
-		t.Errorf("in the end there are %v, and who has the first list has %v", got, first)
+		t.Errorf("after the TTL: got %v, want none; the first list is now %v, want it unchanged", got, first)
 	}
 }
 
-// A farm as a front knows it, and the chain that queries have by default.
+// BenchmarkAthenaBalance uses a farm as a load balancer sees it, and the default chain for queries.
 func BenchmarkAthenaBalance(b *testing.B) {
 	for _, n := range []int{3, 100} {
 		b.Run(fmt.Sprintf("of %d physicals", n), func(b *testing.B) {
@@ -190,7 +192,7 @@ func BenchmarkAthenaBalance(b *testing.B) {
 	}
 }
 
-// Who asks too much at once is refused, and the others are not.
+// Connections over the limit are closed, and the others are unaffected.
 func TestAthenaBoundsConnections(t *testing.T) {
 	s := &server{}
 	conns := make([]*closedConn, maxConnsPerListener+2)
@@ -206,7 +208,7 @@ func TestAthenaBoundsConnections(t *testing.T) {
 	}
 	next := &closedConn{}
 	if s.trackConn(next, http.StateNew); next.closed {
-		t.Error("there is room again, and it was closed")
+		t.Error("a connection was closed although the count is below the limit again")
 	}
 }
 

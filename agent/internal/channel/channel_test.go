@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// ring has for each number the byte of which its key is made; the first seals.
+// ring maps each key number to the byte that its key is made from. The first key encrypts.
 type ring [][2]byte
 
 func (r ring) Sealing() uint8 {
@@ -36,7 +36,7 @@ func (r ring) ChannelKey(id uint8) []byte {
 	return nil
 }
 
-// pair is an agent that asks, one that answers, and what went between them.
+// pair is a calling agent, a responding agent and the messages between them.
 type pair struct {
 	from, to     *node.Node
 	ours, theirs ring
@@ -93,23 +93,23 @@ func (p *pair) ask(t testing.TB) (out string, err error) {
 
 func TestMessageIsEncryptedAndCannotBeReplayed(t *testing.T) {
 	p := newPair(t)
-	p.theirs = ring{{2, 'b'}, {1, 'a'}} // in the middle of a change of keys
+	p.theirs = ring{{2, 'b'}, {1, 'a'}} // in the middle of a key rotation
 	if got, err := p.ask(t); err != nil || got != "www1: confidential" {
 		t.Fatalf("got %q, %v", got, err)
 	}
 	if bytes.Contains(p.messages[0], []byte(p.text)) || bytes.Contains(p.answers[0], []byte(p.text)) {
-		t.Error("the text can be read on the way")
+		t.Error("the text is sent unencrypted")
 	}
 	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
-		t.Errorf("sent again: status %d, done %d times", got, p.did)
+		t.Errorf("replay: got status %d and %d executions, want 410 and 1", got, p.did)
 	}
 	p.asked.challenges = newChallengeIssuer()
 	if got := p.post(p.messages[0]).Code; got != http.StatusGone || p.did != 1 {
-		t.Errorf("sent again after a restart: status %d, done %d times", got, p.did)
+		t.Errorf("replay after a restart: got status %d and %d executions, want 410 and 1", got, p.did)
 	}
 	p.back = func(w *httptest.ResponseRecorder) { w.Body = bytes.NewBuffer(p.answers[0]) }
 	if _, err := p.ask(t); err == nil || !strings.Contains(err.Error(), "failed authentication") {
-		t.Errorf("with the answer to the message before: %v", err)
+		t.Errorf("replayed response: got %v, want an authentication error", err)
 	}
 }
 
@@ -119,20 +119,20 @@ func TestRejectedCallsAreNotExecuted(t *testing.T) {
 		change func(*pair)
 		want   string
 	}{
-		{"without keys here", func(p *pair) { p.ours = nil }, "require enforced keys"},
-		{"without keys there", func(p *pair) { p.theirs = nil }, "does not enforce keys"},
-		{"with another key of that number", func(p *pair) { p.theirs = ring{{1, 'b'}} }, "different keys"},
-		{"with a key that was removed", func(p *pair) { p.theirs = ring{{2, 'b'}} }, "different keys"},
-		{"by another node than was meant", func(p *pair) { p.to.ID = node.ID{3} }, "another node now has its address"},
-		{"for a node that was not heard", func(p *pair) { p.from = nil }, "has not received this node's beats"},
-		{"for a node whose beats were not sealed", func(p *pair) { p.from.Key = 0 }, "has not received this node's beats"},
+		{"the caller has no keys", func(p *pair) { p.ours = nil }, "require enforced keys"},
+		{"the receiver has no keys", func(p *pair) { p.theirs = nil }, "does not enforce keys"},
+		{"another key with the same number", func(p *pair) { p.theirs = ring{{1, 'b'}} }, "different keys"},
+		{"a removed key", func(p *pair) { p.theirs = ring{{2, 'b'}} }, "different keys"},
+		{"addressed to another node", func(p *pair) { p.to.ID = node.ID{3} }, "another node now has its address"},
+		{"from an unknown node", func(p *pair) { p.from = nil }, "has not received this node's beats"},
+		{"from a node with unencrypted beats", func(p *pair) { p.from.Key = 0 }, "has not received this node's beats"},
 		{"from another address", func(p *pair) { p.from.Addr = netip.MustParseAddrPort("127.0.0.2:80") }, "came from 127.0.0.1"},
-		{"of a type that is not allowed", func(p *pair) { p.kind = "other" }, "its file does not allow it"},
-		{"of a type that is not known", func(p *pair) { p.kind = "later" }, `does not support message type "later"`},
-		{"at a web server", func(p *pair) { p.to.Direct = true }, "only announces"},
-		{"if it is too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
-		{"if a bit has changed", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
-		{"while too many are", func(p *pair) { p.asked.slots = nil }, "too many messages"},
+		{"a message type that is not allowed", func(p *pair) { p.kind = "other" }, "its file does not allow it"},
+		{"an unknown message type", func(p *pair) { p.kind = "later" }, `does not support message type "later"`},
+		{"sent to a web server", func(p *pair) { p.to.Direct = true }, "only announces"},
+		{"too long", func(p *pair) { p.onTheWay = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
+		{"a flipped bit", func(p *pair) { p.onTheWay = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
+		{"too many concurrent calls", func(p *pair) { p.asked.slots = nil }, "too many messages"},
 	} {
 		t.Run(c.when, func(t *testing.T) {
 			p := newPair(t)
@@ -154,7 +154,7 @@ func TestChallengesExpire(t *testing.T) {
 		}
 		time.Sleep(challengeTTL + time.Second)
 		if c.redeem(late) || c.redeem(used) || len(c.used) > 0 {
-			t.Errorf("an old challenge was taken, or is among the %d that are kept", len(c.used))
+			t.Errorf("an expired challenge was accepted, or is among the %d still stored", len(c.used))
 		}
 	})
 }
@@ -165,10 +165,10 @@ func FuzzMessage(f *testing.F) {
 	f.Add(bytes.Repeat([]byte{1}, 100))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got := p.post(b).Code; got == http.StatusOK && len(b) > 0 {
-			t.Error("what is not sealed was answered")
+			t.Error("an unauthenticated message got status 200")
 		}
 		if out, err := p.asked.dispatch(b, p.from.Addr.Addr()); err == nil && !bytes.HasPrefix(out, []byte(`"www1: `)) {
-			t.Errorf("answer %q", out)
+			t.Errorf("unexpected response %q", out)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"backhand/agent/config"
 )
 
-// teller says what is done with it.
+// teller is a component that records the calls that it receives.
 type teller struct {
 	Base
 	name  string
@@ -58,10 +58,10 @@ func TestComponentsStartInOrderAndStopInReverse(t *testing.T) {
 	}
 	did("a reload that fails", "prepare a, prepare b, prepare c, undo b, undo a")
 	if got := list.Leave(t.Context()); got != b.heard {
-		t.Errorf("everybody has heard after %v, want the time of the slowest", got)
+		t.Errorf("leaving took %v, want the time of the slowest component", got)
 	}
 	list.Stop()
-	did("the end, of each once", "end c, end b, end a")
+	did("each component stops once", "end c, end b, end a")
 }
 
 // panicker is a component whose Prepare panics.

@@ -30,11 +30,11 @@ func TestProblemsLastUntilResolved(t *testing.T) {
 	check(59*time.Second, "file: a is broken; fix it", "file: b is broken; fix it", "pause: it was long; fix it")
 	n.Report("file", "a", "a is broken otherwise", "fix it", start.Add(time.Second))
 	if since := n.List(start)[0].Since; !since.Equal(start) {
-		t.Errorf("a is broken since %v", since)
+		t.Errorf("Since = %v, want the start time", since)
 	}
 	check(time.Minute, "file: a is broken otherwise; fix it", "file: b is broken; fix it")
 	if !n.Resolve("file", "a") || n.Resolve("file", "a") {
-		t.Error("what was wrong can be over once")
+		t.Error("Resolve must return true exactly once")
 	}
 	check(time.Hour, "file: b is broken; fix it")
 }

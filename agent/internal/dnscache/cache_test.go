@@ -22,7 +22,7 @@ var (
 	errRefused = errors.New("connection refused")
 )
 
-// world is a name server, and what listens at the addresses that it tells, in memory.
+// world simulates a name server and the servers at the addresses that it returns.
 type world struct {
 	t   *testing.T
 	log bytes.Buffer
@@ -31,23 +31,23 @@ type world struct {
 	mu      sync.Mutex
 	addrs   []string
 	err     error
-	slow    time.Duration // of the name server
+	slow    time.Duration // the name server's delay
 	asked   int
 	refuse  []string
 	silent  []string
-	delay   time.Duration // of a connection
+	delay   time.Duration // the time to connect
 	dialled []string
 	open    int // connections
 }
 
-// newWorld must be called in a bubble.
+// newWorld must be called in a synctest bubble.
 func newWorld(t *testing.T, addrs ...string) *world {
 	w := &world{t: t, addrs: addrs}
 	w.Cache = New(w, slog.New(slog.NewTextHandler(w, nil)))
 	return w
 }
 
-// Write takes a line of the log, which may take a while, so that the book must be of use in the meantime.
+// Write receives a log line. Logging can be slow, so the cache must stay usable meanwhile.
 func (w *world) Write(line []byte) (int, error) {
 	w.Failures()
 	w.mu.Lock()
@@ -55,7 +55,7 @@ func (w *world) Write(line []byte) (int, error) {
 	return w.log.Write(line)
 }
 
-// change changes what the world does from now on.
+// change modifies the simulation's behavior from now on.
 func (w *world) change(f func()) {
 	synctest.Wait()
 	w.mu.Lock()
@@ -63,7 +63,7 @@ func (w *world) change(f func()) {
 	f()
 }
 
-// times returns how often the name server was asked.
+// times returns the number of name server queries.
 func (w *world) times() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -132,7 +132,7 @@ func (w *world) connect(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// dial connects within a second, and returns to which address, or the error.
+// dial connects with a timeout of one second and returns the address or the error.
 func (w *world) dial() string {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
@@ -145,7 +145,7 @@ func (w *world) dial() string {
 	return conn.(*counted).addr
 }
 
-// want checks where a connection leads, and how long it took to make it.
+// want checks a new connection's address and how long it took to connect.
 func (w *world) want(addr string, within time.Duration) {
 	w.t.Helper()
 	begun := time.Now()
@@ -168,7 +168,7 @@ func inWorld(t *testing.T, f func(t *testing.T, w *world), addrs ...string) {
 	})
 }
 
-func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
+func TestNameKeepsItsAddressesDuringDNSOutage(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		w.change(func() { w.err = errSilent })
@@ -181,15 +181,15 @@ func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
 			t.Errorf("troubles %+v", troubles)
 		}
 		if !w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
-			t.Error("connections to the last address are given up")
+			t.Error("connections to the last known address are no longer reused")
 		}
 		w.change(func() { w.err, w.addrs = nil, []string{"10.0.0.2"} })
 		time.Sleep(retryDelay)
-		w.want("10.0.0.1", 0) // and asks behind it
+		w.want("10.0.0.1", 0) // and starts a lookup in the background
 		synctest.Wait()
 		w.want("10.0.0.2", 0)
 		if troubles := w.Failures(); troubles != nil {
-			t.Errorf("still troubles: %+v", troubles)
+			t.Errorf("failures remain: %+v", troubles)
 		}
 		if n := strings.Count(w.log.String(), "\n"); n != 2 {
 			t.Errorf("%d lines in the log, want one when it began and one when it ended:\n%s", n, &w.log)
@@ -197,7 +197,7 @@ func TestNameKeepsItsAddressesWhileNoServerAnswers(t *testing.T) {
 	}, "10.0.0.1")
 }
 
-func TestSlowNameServerTakesNoTimeFromConnections(t *testing.T) {
+func TestSlowNameServerDoesNotDelayConnections(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		w.change(func() { w.slow = 20 * time.Second })
@@ -213,7 +213,8 @@ func TestNonexistentNameLosesItsAddresses(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		time.Sleep(time.Minute)
-		w.change(func() { w.err = errNoName }) // for a moment, as a server that has just started may say
+		// Briefly, as from a name server that has just started.
+		w.change(func() { w.err = errNoName })
 		w.want("10.0.0.1", 0)
 		time.Sleep(2 * time.Second)
 		w.change(func() { w.err = nil })
@@ -226,14 +227,14 @@ func TestNonexistentNameLosesItsAddresses(t *testing.T) {
 		synctest.Wait()
 		w.want("no such host", 0)
 		if w.Leads("app.test:80", netip.MustParseAddr("10.0.0.1")) {
-			t.Error("connections to it go on to be used")
+			t.Error("connections to the old address are still reused")
 		}
 		asked := w.times()
 		for range 100 {
 			w.want("no such host", 0)
 		}
 		if w.times() != asked {
-			t.Errorf("the name server was asked %d times more at once", w.times()-asked)
+			t.Errorf("got %d more immediate queries, want 0", w.times()-asked)
 		}
 		w.change(func() { w.err = nil })
 		time.Sleep(retryDelay)
@@ -248,7 +249,7 @@ func TestBusyNameIsRarelyLookedUp(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if w.times() > 13 {
-			t.Errorf("asked %d times in a minute", w.times())
+			t.Errorf("got %d queries in a minute, want at most 13", w.times())
 		}
 	}, "10.0.0.1")
 }
@@ -256,9 +257,9 @@ func TestBusyNameIsRarelyLookedUp(t *testing.T) {
 func TestMovedNameIsFollowed(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		quiet time.Duration // since it was last asked for
+		quiet time.Duration // time since the last use
 		old   func(w *world)
-		slow  time.Duration // that the first connection after it may take
+		slow  time.Duration // the maximum time for the first connection afterwards
 	}{
 		{"long ago, and the old server is still there", time.Minute, func(*world) {}, 0},
 		{"just now, and the old server refuses", 2 * time.Second, func(w *world) { w.refuse = []string{"10.0.0.1"} }, 0},
@@ -283,10 +284,10 @@ func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		old := netip.MustParseAddr("::ffff:10.0.0.1")
-		for i := range 60 { // ever another part of the addresses is told
+		for i := range 60 { // each response has a different subset of the addresses
 			w.change(func() { w.addrs = []string{fmt.Sprintf("10.0.0.%d", 1+i%2)} })
 			if time.Sleep(time.Second); !w.Leads("app.test:80", old) {
-				t.Fatalf("given up after %d s", i)
+				t.Fatalf("connections are no longer reused after %d s", i)
 			}
 		}
 		w.change(func() { w.addrs = []string{"10.0.0.2"} })
@@ -296,7 +297,7 @@ func TestConnectionsAreNotReusedAfterNameMoves(t *testing.T) {
 			used++
 		}
 		if used > 20 {
-			t.Errorf("used for %d s after it has moved", used)
+			t.Errorf("the old address was used for %d s after the move, want at most 20", used)
 		}
 	}, "10.0.0.1")
 }
@@ -306,7 +307,7 @@ func TestUnresponsiveAddressesDoNotBlockDial(t *testing.T) {
 		w.change(func() { w.refuse, w.silent = []string{"10.0.0.1"}, []string{"10.0.0.2"} })
 		w.want("10.0.0.3", fallbackDelay)
 		for range 20 {
-			w.want("10.0.0.3", 0) // it is known who answers
+			w.want("10.0.0.3", 0) // the cache remembers which address works
 		}
 		w.change(func() { w.refuse, w.silent = nil, nil })
 		time.Sleep(failedAddrPenalty)
@@ -330,7 +331,7 @@ func TestBothFamiliesAreTriedSoon(t *testing.T) {
 	}, "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "fd00::1")
 }
 
-func TestErrorsOfConnections(t *testing.T) {
+func TestDialErrors(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func() { w.refuse = []string{"10.0.0.1"} })
 		w.want(errRefused.Error(), 0)
@@ -343,7 +344,7 @@ func TestErrorsOfConnections(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
 		if _, err := w.Dial(ctx, "app.test:80", w.connect); !errors.Is(err, context.Canceled) {
-			t.Errorf("a client that goes away: %v", err)
+			t.Errorf("canceled dial: got %v, want context.Canceled", err)
 		}
 	}, "10.0.0.1")
 	inWorld(t, func(t *testing.T, w *world) {
@@ -352,16 +353,16 @@ func TestErrorsOfConnections(t *testing.T) {
 	})
 }
 
-func TestAddressesAreDialledAsTheyAre(t *testing.T) {
+func TestIPAddressesAreDialedWithoutLookup(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		conn, err := w.Dial(t.Context(), "10.0.0.9:80", w.connect)
 		if err != nil || conn.Close() != nil || w.times() != 0 || len(w.entries) != 0 {
-			t.Errorf("%v; the name server was asked %d times", err, w.times())
+			t.Errorf("got error %v and %d queries, want none", err, w.times())
 		}
 	})
 }
 
-// Names of the file are known before somebody needs them.
+// Names in the configuration are resolved before they are needed.
 func TestPinnedNamesStayResolved(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -370,18 +371,18 @@ func TestPinnedNamesStayResolved(t *testing.T) {
 		go func() { w.Run(ctx); close(done) }()
 		time.Sleep(time.Hour)
 		if w.times() < 100 || w.times() > 130 {
-			t.Errorf("asked %d times in an hour", w.times())
+			t.Errorf("got %d queries in an hour, want 100 to 130", w.times())
 		}
 		w.change(func() { w.err = errSilent })
 		time.Sleep(time.Hour)
 		if len(w.Failures()) != 1 {
-			t.Error("nothing is said of a name that nobody uses now")
+			t.Error("no failure is reported for an idle pinned name")
 		}
 		w.want("10.0.0.1", 0)
 		w.Pin(nil)
 		time.Sleep(time.Hour)
 		if len(w.Failures()) != 0 {
-			t.Error("something is said of a name that is not in the file any more")
+			t.Error("a failure is reported for a name that was removed from the configuration")
 		}
 		cancel()
 		<-done
@@ -401,7 +402,7 @@ func TestNamesAreBounded(t *testing.T) {
 		}
 		w.mu.Lock()
 		if _, kept := w.entries["app.test"]; !kept || len(w.entries) > maxNames {
-			t.Errorf("%d names; that of the file is kept: %v", len(w.entries), kept)
+			t.Errorf("%d names are cached; the pinned name is among them: %v", len(w.entries), kept)
 		}
 		w.mu.Unlock()
 		synctest.Wait()

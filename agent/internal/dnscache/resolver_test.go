@@ -15,7 +15,8 @@ import (
 	"backhand/agent/internal/dnscache"
 )
 
-// Go's resolver says that a name does not exist also if only one of its questions had that answer, and another had none.
+// Go's resolver reports "no such host" even if only one of its queries got that response and
+// another got none.
 func TestSystemResolverDistinguishesFailureFromNotFound(t *testing.T) {
 	server := agenttest.StartNameServer(t)
 	server.Set("app.test", "::1")
@@ -41,12 +42,12 @@ func TestSystemResolverDistinguishesFailureFromNotFound(t *testing.T) {
 		return ok && e.IsNotFound
 	}
 	if !isNotFound("none.test") {
-		t.Error("a name that does not exist is not said to be so")
+		t.Error("a nonexistent name is not reported as not found")
 	}
 	server.Fail(dnsmessage.TypeAAAA)
 	server.Set("other.test", "::1")
 	if isNotFound("other.test") {
-		t.Error("a name is said not to exist for which there was no answer")
+		t.Error("a name whose query got no response is reported as not found")
 	}
 }
 

@@ -32,7 +32,8 @@ func TestASCIILine(t *testing.T) {
 	}
 }
 
-// Who asks, and also connects here again and again, has us between itself and the web server.
+// If a poller also opens repeated connections to this agent, it sends its requests to the web
+// server through the agent.
 func TestPollerSet(t *testing.T) {
 	k := pollerSet{byAddr: map[netip.Addr]*poller{}}
 	a, b, start := netip.MustParseAddr("10.58.4.9"), netip.MustParseAddr("10.58.4.8"), time.Unix(1, 0)
@@ -40,7 +41,7 @@ func TestPollerSet(t *testing.T) {
 	asks := func(what string, from netip.Addr, seconds int, want bool) {
 		t.Helper()
 		if got := k.recordPoll(from, at(seconds)); got != want {
-			t.Errorf("%s: through us: %v", what, got)
+			t.Errorf("%s: recordPoll = %v", what, got)
 		}
 	}
 	visits := func(from string, seconds ...int) {
@@ -49,46 +50,47 @@ func TestPollerSet(t *testing.T) {
 		}
 	}
 	visits("10.58.4.9:40000", 0, 0, 0)
-	asks("what came before the first question does not count", a, 1, false)
+	asks("connections before the first poll do not count", a, 1, false)
 	visits("10.58.4.9:40000", 2)
-	asks("one connection may be somebody's who looks", a, 3, false)
+	asks("a single connection may be a manual request", a, 3, false)
 	visits("[::ffff:10.58.4.9]:40001", 4)
 	k.recordConn(&net.UnixAddr{}, at(4))
-	asks("the second one within a while", a, 5, true)
-	asks("another one that does not connect", b, 5, false)
+	asks("a second connection soon afterwards", a, 5, true)
+	asks("another poller that does not connect", b, 5, false)
 	asks("a while later", a, 33, false)
 	if got := k.longestInterval(at(34)); got != 28*time.Second {
-		t.Errorf("the slowest asks every %v", got)
+		t.Errorf("longestInterval = %v, want 28s", got)
 	}
 	if got := k.longestInterval(at(1000)); got != 0 {
-		t.Errorf("nobody asks any more, and the slowest every %v", got)
+		t.Errorf("without pollers, longestInterval = %v, want 0", got)
 	}
 	for i := range 3 * maxPollers {
 		k.recordPoll(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), start)
 	}
 	if len(k.byAddr) > maxPollers {
-		t.Errorf("it remembers %d", len(k.byAddr))
+		t.Errorf("%d pollers are stored, want at most maxPollers", len(k.byAddr))
 	}
 }
 
-// A server has its own weight at first and after a drain, since some of HAProxy's algorithms take nothing else back.
+// A server reports its base weight at startup and after a drain, because some HAProxy algorithms
+// accept no other weight when they re-enable a server.
 func TestBaseWeightAfterDrain(t *testing.T) {
 	var w replyState
 	start := time.Unix(1, 0)
 	for _, row := range []struct {
 		what  string
 		at    time.Duration
-		drain time.Duration // the slowest asks every so often; 0: no drain
+		drain time.Duration // the slowest poll interval, or 0 for no drain
 		want  int
 	}{
-		{"at first", 0, 0, 100},
+		{"at startup", 0, 0, 100},
 		{"still", baseWeightPeriod - 1, 0, 100},
-		{"then by what is free", baseWeightPeriod, 0, 180},
+		{"then by spare capacity", baseWeightPeriod, 0, 180},
 		{"drained", time.Hour, time.Second, 100},
-		{"a while after it", time.Hour + baseWeightPeriod, 0, 180},
-		{"drained, and somebody asks every minute", 2 * time.Hour, time.Minute, 100},
-		{"who has then asked again", 2*time.Hour + 2*time.Minute, 0, 100},
-		{"three times", 2*time.Hour + 3*time.Minute, 0, 180},
+		{"some time after a drain", time.Hour + baseWeightPeriod, 0, 180},
+		{"drained, with a poll every minute", 2 * time.Hour, time.Minute, 100},
+		{"after the next poll", 2*time.Hour + 2*time.Minute, 0, 100},
+		{"after three polls", 2*time.Hour + 3*time.Minute, 0, 180},
 	} {
 		now := start.Add(row.at)
 		if row.drain > 0 {
@@ -100,7 +102,8 @@ func TestBaseWeightAfterDrain(t *testing.T) {
 	}
 }
 
-// Agents of before said "drain", which holds until "ready". It is said in the first minute of the first start, and never after.
+// Older agents replied "drain", which HAProxy keeps until it gets "ready". The agent replies
+// "ready" during the first minute of its first start, and never again.
 func TestReadyOnce(t *testing.T) {
 	dir, start := map[string]bool{}, time.Unix(1, 0)
 	for _, row := range []struct {
@@ -110,9 +113,9 @@ func TestReadyOnce(t *testing.T) {
 		want []bool
 	}{
 		{"the first start, cut short", dir, []time.Duration{0, time.Second}, []bool{true, true}},
-		{"the next one", dir, []time.Duration{0, readyPeriod - 1, readyPeriod, time.Hour}, []bool{true, true, false, false}},
-		{"all others", dir, []time.Duration{0, time.Hour}, []bool{false, false}},
-		{"an agent that remembers nothing", map[string]bool{}, []time.Duration{0, readyPeriod}, []bool{true, false}},
+		{"the second start", dir, []time.Duration{0, readyPeriod - 1, readyPeriod, time.Hour}, []bool{true, true, false, false}},
+		{"later starts", dir, []time.Duration{0, time.Hour}, []bool{false, false}},
+		{"an agent without saved state", map[string]bool{}, []time.Duration{0, readyPeriod}, []bool{true, false}},
 	} {
 		memory := MarkerStore{Has: func(name string) bool { return row.dir[name] }, Save: func(name, _ string) { row.dir[name] = true }}
 		var w replyState
@@ -124,7 +127,7 @@ func TestReadyOnce(t *testing.T) {
 	}
 }
 
-// pipe is the agent's end of a connection in memory, from that address.
+// pipe is the agent's end of an in-memory connection from the given address.
 type pipe struct {
 	net.Conn
 	from net.Addr
@@ -132,7 +135,8 @@ type pipe struct {
 
 func (p pipe) RemoteAddr() net.Addr { return p.from }
 
-// idleCheck is the check of an agent that serves nothing, which everybody of 10.58.4.0/24 and loopback may ask.
+// idleCheck returns the agent check of an agent that serves nothing. It allows 10.58.4.0/24 and
+// loopback.
 func idleCheck() *AgentCheck {
 	cfg := &config.Config{AgentCheck: config.AgentCheck{
 		Listen: "127.0.0.1:0", Farm: "web", Allow: []netip.Prefix{netip.MustParsePrefix("10.58.4.0/24"), netip.MustParsePrefix("127.0.0.0/8")},
@@ -143,7 +147,7 @@ func idleCheck() *AgentCheck {
 	}, &listeners.Ports{Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
 }
 
-// ask has the check talk to a client in memory, of which f makes something, and returns for how long.
+// ask runs the check on an in-memory connection whose client is f, and returns how long it took.
 func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time.Duration {
 	client, server := net.Pipe()
 	start := time.Now()
@@ -166,7 +170,7 @@ func TestAgentCheckAllowlist(t *testing.T) {
 	} {
 		ask(t, c, from, func(client net.Conn) {
 			if got, err := io.ReadAll(client); string(got) != want || err != nil {
-				t.Errorf("%s hears %q, %v; want %q", from, got, err, want)
+				t.Errorf("%s got %q, %v; want %q", from, got, err, want)
 			}
 		})
 	}
@@ -176,13 +180,14 @@ func TestStalledPollerIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := ask(t, idleCheck(), "10.58.4.9", func(net.Conn) {})
 		if took != checkTimeout {
-			t.Errorf("it took %v", took)
+			t.Errorf("disconnected after %v, want checkTimeout", took)
 		}
 	})
 }
 
-// What is heard last holds for ever, if nobody comes back. An agent that was between HAProxy and the web server takes itself out;
-// one that leaves a web server behind leaves that in, unless people have drained it.
+// HAProxy keeps the last reply forever if the agent does not return. An agent that proxied between
+// HAProxy and the web server therefore takes itself out. One that leaves a web server running keeps
+// it in, unless an operator drained it.
 func TestFinalReplyToHAProxy(t *testing.T) {
 	now := time.Now()
 	from := netip.MustParseAddr("10.58.4.9")
@@ -229,7 +234,7 @@ func TestExcessPollerWaits(t *testing.T) {
 	}
 	defer conn.Close()
 	if got, err := io.ReadAll(conn); string(got) != "up\n" {
-		t.Errorf("one too many hears %q, %v", got, err)
+		t.Errorf("the excess poller got %q, %v, want up", got, err)
 	}
 }
 
@@ -238,9 +243,9 @@ func TestALeavingAgentWaitsForHAProxy(t *testing.T) {
 		what        string
 		every, want time.Duration
 	}{
-		{"it has asked but once", 0, 0},
-		{"it asks for several backends", 300 * time.Millisecond, defaultPollInterval},
-		{"it asks seldom", 5 * time.Second, 5500 * time.Millisecond},
+		{"a single poll", 0, 0},
+		{"polls for several backends", 300 * time.Millisecond, defaultPollInterval},
+		{"infrequent polls", 5 * time.Second, 5500 * time.Millisecond},
 	} {
 		c, now := idleCheck(), time.Now()
 		c.Reply(now.Add(-row.every), netip.IPv6Loopback())

@@ -23,8 +23,8 @@ func TestWorkers(t *testing.T) {
 		workers, requests int
 		want              heartbeat.Message
 	}{
-		{"slots, where workers are not known", 0, 2, heartbeat.Message{Ready: 1, Busy: 2}},
-		{"workers of the file", 150, 30, heartbeat.Message{Ready: 120, Busy: 30}},
+		{"slots if the workers are unknown", 0, 2, heartbeat.Message{Ready: 1, Busy: 2}},
+		{"configured workers", 150, 30, heartbeat.Message{Ready: 120, Busy: 30}},
 		{"more requests than workers", 2, 3, heartbeat.Message{Ready: 1, Busy: 3}},
 	} {
 		o := &Origin{Health: health, Meter: node.NewMeter(2.5, now), Workers: row.workers}
@@ -41,10 +41,10 @@ func TestALeavingAgentWaitsForApache(t *testing.T) {
 	var cfg config.Config
 	h := &Heartbeat{agent: &Agent{Config: func() *config.Config { return &cfg }}}
 	if got := h.Leave(t.Context()); got != 0 {
-		t.Errorf("where nobody is to hear it: %v", got)
+		t.Errorf("without Apache: waited %v, want 0", got)
 	}
 	cfg.Heartbeat.Send.Addr = netip.MustParseAddrPort("239.0.1.1:27999")
 	if got := h.Leave(t.Context()); got != 1100*time.Millisecond {
-		t.Errorf("where Apache is: %v", got)
+		t.Errorf("with Apache: waited %v, want 1.1s", got)
 	}
 }

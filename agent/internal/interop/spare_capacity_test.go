@@ -21,18 +21,18 @@ func TestSpareCapacity(t *testing.T) {
 		busy, of float64
 		want     int
 	}{
-		{"nothing to do", 0, 4, 250},
+		{"idle", 0, 4, 250},
 		{"one of four slots busy", 1, 4, 188},
 		{"a fraction of a slot", 0.5, 4, 219},
 		{"three of four", 3, 4, 100},
 		{"full", 4, 4, 100},
-		{"more than full", 40, 4, 100},
-		{"less than nothing: a page that does not count its own request", -1, 4, 250},
-		{"slots that are not known", 3, 0, 100},
+		{"overloaded", 40, 4, 100},
+		{"negative, from a page that does not count its own request", -1, 4, 250},
+		{"unknown slots", 3, 0, 100},
 	} {
 		var f spareCapacity
 		if got := f.percent(); got != 100 {
-			t.Errorf("before the first beat: %d%%", got)
+			t.Errorf("before the first beat: got %d%%, want 100", got)
 		}
 		if free, known := spareFractionOf(row.busy, row.of); known {
 			f.record("web", free, time.Unix(1, 0))
@@ -43,7 +43,8 @@ func TestSpareCapacity(t *testing.T) {
 	}
 }
 
-// What an agent that only announces knows of the requests is the status page; nothing is made up where that says nothing.
+// An announce-only agent knows about requests only from the origin's status page. It invents no
+// values that the page lacks.
 func TestSpareCapacityFromStatusPage(t *testing.T) {
 	for _, row := range []struct {
 		what, page string
@@ -51,10 +52,10 @@ func TestSpareCapacityFromStatusPage(t *testing.T) {
 		free       float64
 		known      bool
 	}{
-		{"workers of which the page knows all", "BusyWorkers: 30\nIdleWorkers: 120\n", 150, 0.8, true},
-		{"the limit is known from the file", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 0 Writing: 30 Waiting: 0\n", 150, 0.8, true},
-		{"a page without a limit: slots", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 1 Writing: 2 Waiting: 6\n", 0, 0.5, true},
-		{"a page that cannot be read", "Welcome", 150, 0, false},
+		{"the page reports all workers", "BusyWorkers: 30\nIdleWorkers: 120\n", 150, 0.8, true},
+		{"the limit is configured", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 0 Writing: 30 Waiting: 0\n", 150, 0.8, true},
+		{"slots are used if the page has no limit", "Active connections: 9\nserver accepts\n 1 1 1\nReading: 1 Writing: 2 Waiting: 6\n", 0, 0.5, true},
+		{"an unreadable page", "Welcome", 150, 0, false},
 	} {
 		o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, row.page) }))
 		u, err := url.Parse(o.URL)
@@ -72,7 +73,7 @@ func TestSpareCapacityFromStatusPage(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %v, %v", row.what, free, known, row.free, row.known)
 		}
 		if free, _ := origin.spareFraction(&node.Service{Slots: 4, Average: 1, Workers: row.workers}, false); free != 0.75 {
-			t.Errorf("%s: an agent that sees the requests goes by them, and has %v", row.what, free)
+			t.Errorf("%s: an agent that proxies the requests got %v, want 0.75 from its own count", row.what, free)
 		}
 		o.Close()
 	}
@@ -89,37 +90,38 @@ func TestSpareCapacityIsSmoothed(t *testing.T) {
 		got = append(got, f.percent())
 	}
 	if got[0] != 238 || got[9] < 160 || got[9] > 180 || got[39] != 127 {
-		t.Errorf("half of it is busy from now on: %v", got)
+		t.Errorf("wrong curve after a step to half load: %v", got)
 	}
 	f.record("web", 1, now.Add(time.Hour))
 	if got := f.percent(); got != 151 {
 		t.Errorf("one beat after an hour moved it from 127%% to %d%%", got)
 	}
-	f.record("web", 0, now) // a clock that was set back
+	f.record("web", 0, now) // the clock was set back
 	if got := f.percent(); got != 151 {
-		t.Errorf("a beat of the past moved it to %d%%", got)
+		t.Errorf("a beat from the past moved it to %d%%, want 151", got)
 	}
 	f.record("shop", 1, now)
 	if got := f.percent(); got != 250 {
-		t.Errorf("of another farm it says %d%%", got)
+		t.Errorf("for another farm: got %d%%, want 250", got)
 	}
 }
 
-// haproxy is some members behind a HAProxy that shares requests by weight: as a fluid, without queues and chance, so that
-// whatever swings does so by itself.
+// haproxy models members behind an HAProxy that distributes requests by weight. It is a fluid model
+// without queues or randomness, so any oscillation comes from the feedback loop.
 type haproxy struct {
 	beat, poll time.Duration
-	use        float64   // of all that the members can do together
-	slots      []float64 // of each member
-	line       int       // the weight of their server lines; 0: 100
-	raw        bool      // without the slow average
+	use        float64   // fraction of the total capacity
+	slots      []float64 // per member
+	line       int       // the weight on their server lines; 0 means 100
+	raw        bool      // without smoothing
 
 	free   []spareCapacity
 	weight []float64
-	worked []float64 // requests under way, summed up since the last beat
+	worked []float64 // in-flight requests, summed since the last beat
 }
 
-// run returns for each member how far its weight moved in the last of these minutes, and what it was at the end.
+// run simulates the given minutes. For each member, it returns how far the weight moved in the last
+// minute, and the final weight.
 func (h *haproxy) run(minutes int) (swing, end []float64) {
 	const step = 100 * time.Millisecond
 	n := len(h.slots)
@@ -128,7 +130,7 @@ func (h *haproxy) run(minutes int) (swing, end []float64) {
 	for i := range h.weight {
 		h.weight[i], least[i] = 250, math.Inf(1)
 	}
-	h.weight[0] = 50 // to begin with some disorder
+	h.weight[0] = 50 // start unbalanced
 	start := time.Unix(1, 0)
 	for at := step; at <= time.Duration(minutes)*time.Minute; at += step {
 		h.step(start.Add(at), at, step)
@@ -151,7 +153,7 @@ func (h *haproxy) step(now time.Time, at, step time.Duration) {
 	}
 	for i, slots := range h.slots {
 		h.worked[i] += h.use * can * h.weight[i] / all * step.Seconds()
-		// Neither beats nor questions come all at the same moment.
+		// Beats and polls are staggered.
 		if (at+time.Duration(i)*300*time.Millisecond)%h.beat == 0 {
 			if h.raw {
 				h.free[i] = spareCapacity{}
@@ -166,7 +168,7 @@ func (h *haproxy) step(now time.Time, at, step time.Duration) {
 	}
 }
 
-// With what the agent says, HAProxy settles: whatever the load, for members that are alike and for such that are not.
+// The weights that the agents report converge under any load, for equal and unequal members.
 func TestWeightsDoNotOscillate(t *testing.T) {
 	alike, unlike := []float64{4, 4, 4, 4}, []float64{8, 4, 4, 2}
 	for _, slots := range [][]float64{alike, unlike} {
@@ -178,7 +180,7 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 					t.Errorf("slots %v, %.0f %% in use, beats of %v: weights move by %v", slots, 100*use, beat, swing)
 				}
 				if slots[0] == slots[3] && slices.Max(end)-slices.Min(end) > 3 {
-					t.Errorf("%.0f %% in use, beats of %v: members that are alike get the weights %v", 100*use, beat, end)
+					t.Errorf("%.0f %% in use, beats of %v: equal members get the weights %v", 100*use, beat, end)
 				}
 				if slots[0] > slots[3] && use < 1 && (end[0] < end[1] || end[2] < end[3]) {
 					t.Errorf("%.0f %% in use, beats of %v: members with %v slots get the weights %v", 100*use, beat, slots, end)
@@ -186,14 +188,14 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 			}
 		}
 	}
-	// The test above would be worth nothing if nothing could swing.
+	// Make sure that the model can oscillate at all, or the test above would prove nothing.
 	h := haproxy{beat: time.Second, poll: 2 * time.Second, use: 0.5, slots: alike, raw: true}
 	if swing, _ := h.run(15); slices.Max(swing) < 30 {
-		t.Errorf("without the slow average weights move by %v only", swing)
+		t.Errorf("without smoothing, the weights move by only %v, want at least 30", swing)
 	}
 }
 
-// A server line without a weight has 1, of which HAProxy takes whole parts only: less than 100 % would be none.
+// A server line's default weight is 1, and HAProxy rounds down, so less than 100 % would give 0.
 func TestServerWithTheDefaultWeightStaysIn(t *testing.T) {
 	for _, use := range []float64{0, 0.1, 0.2, 0.5, 0.9, 1, 2} {
 		h := haproxy{beat: time.Second, poll: 2 * time.Second, use: use, slots: []float64{4, 4, 2}, line: 1}

@@ -12,7 +12,7 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// shake lets a client shake hands with a server, and returns the serial number of the certificate that it got.
+// shake performs a TLS handshake and returns the serial number of the server's certificate.
 func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool, err error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,7 +31,7 @@ func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool
 		defer conn.Close()
 		s := tls.Server(conn, server)
 		if s.Handshake() == nil {
-			_, _ = s.Write([]byte("x")) // tickets come before it
+			_, _ = s.Write([]byte("x")) // session tickets arrive before this byte
 			_, _ = io.Copy(io.Discard, s)
 		}
 	})
@@ -58,20 +58,20 @@ func TestCertificateIsChosenByName(t *testing.T) {
 	for _, row := range []struct {
 		name   string
 		server string
-		suites []uint16 // with TLS 1.2; nil: any, with TLS 1.3
+		suites []uint16 // for TLS 1.2; nil means TLS 1.3
 		want   int64
 	}{
 		{"a name", "www.example.com", nil, 1},
 		{"a name in capitals", "WWW.Example.COM", nil, 1},
-		{"a name that a pattern covers", "shop.example.com", nil, 2},
-		{"a name below what a pattern covers", "a.shop.example.com", nil, 1},
-		{"the domain of a pattern", "example.com", nil, 1},
+		{"a name that a wildcard covers", "shop.example.com", nil, 2},
+		{"a name below a wildcard's level", "a.shop.example.com", nil, 1},
+		{"a wildcard's parent domain", "example.com", nil, 1},
 		{"a name in capitals in the certificate", "example.org", nil, 2},
 		{"an unknown name", "other.test", nil, 1},
 		{"no name", "", nil, 1},
-		{"of two kinds the first", "both.test", nil, 3},
-		{"of two kinds the one that the client knows", "both.test", rsaOnly, 4},
-		{"of two kinds the first, by TLS 1.2", "both.test", ecdsaOnly, 3},
+		{"the first of two key types", "both.test", nil, 3},
+		{"the key type that the client supports", "both.test", rsaOnly, 4},
+		{"the first of two key types with TLS 1.2", "both.test", ecdsaOnly, 3},
 	} {
 		client := &tls.Config{ServerName: row.server, InsecureSkipVerify: true}
 		if row.suites != nil {
@@ -82,10 +82,10 @@ func TestCertificateIsChosenByName(t *testing.T) {
 		}
 	}
 	if _, _, err := shake(t, c.tls, &tls.Config{ServerName: "rsa.test", InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: ecdsaOnly}); err == nil {
-		t.Error("a client that knows ECDSA only took an RSA certificate")
+		t.Error("an ECDSA-only client accepted an RSA certificate")
 	}
 	if _, _, err := shake(t, c.tls, &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}); err == nil {
-		t.Error("TLS 1.1 is spoken")
+		t.Error("TLS 1.1 is accepted")
 	}
 }
 
@@ -106,7 +106,7 @@ func TestSessionsOutliveARenewal(t *testing.T) {
 	}
 }
 
-// Who says no name, and whoever meets several certificates, gets one that is of use.
+// A client gets a usable certificate if it sends no server name, or if several certificates match.
 func TestUsableCertificateIsPreferred(t *testing.T) {
 	a := componenttest.NewCA(t)
 	const day, month = 24 * time.Hour, 30 * 24 * time.Hour
@@ -122,25 +122,25 @@ func TestUsableCertificateIsPreferred(t *testing.T) {
 		name   string
 		list   []config.Certificate
 		server string
-		suites []uint16 // with TLS 1.2; nil: any, with TLS 1.3
+		suites []uint16 // for TLS 1.2; nil means TLS 1.3
 		want   int64
 	}{
 		{"no name: the first", []config.Certificate{www, other}, "", nil, 1},
-		{"no name: the first's other kind of key", []config.Certificate{www, other, rsa}, "", rsaOnly, 2},
-		{"no name: another one, if the first is of no use", []config.Certificate{www, other}, "", rsaOnly, 3},
+		{"no name: the first's other key type", []config.Certificate{www, other, rsa}, "", rsaOnly, 2},
+		{"no name: another one if the first is unusable", []config.Certificate{www, other}, "", rsaOnly, 3},
 		{"no name: the one for the address", []config.Certificate{www, other, address}, "", nil, 7},
-		{"no name: the first's successor", []config.Certificate{expired, other, www}, "", nil, 1},
-		{"no name: another one, if the first has ended", []config.Certificate{expired, other}, "", nil, 3},
-		{"an unknown name is like none", []config.Certificate{www, other}, "unknown.example", rsaOnly, 3},
+		{"no name: the first's replacement", []config.Certificate{expired, other, www}, "", nil, 1},
+		{"no name: another one if the first has expired", []config.Certificate{expired, other}, "", nil, 3},
+		{"an unknown name is treated as no name", []config.Certificate{www, other}, "unknown.example", rsaOnly, 3},
 
-		{"one that has ended", []config.Certificate{expired, www}, "www.test", nil, 1},
-		{"one that has not begun", []config.Certificate{early, www}, "www.test", nil, 1},
-		{"one that has ended, and no other", []config.Certificate{other, expired}, "www.test", nil, 4},
-		{"one that ends later", []config.Certificate{www, renewed}, "www.test", nil, 6},
-		{"one that ends later, with another kind of key", []config.Certificate{rsa, renewed}, "www.test", nil, 2},
-		{"one that has ended, of a kind that the client knows", []config.Certificate{expired, rsa}, "www.test", rsaOnly, 2},
-		{"one that has ended, and a pattern", []config.Certificate{expired, pattern}, "www.test", nil, 8},
-		{"a whole name before a pattern that ends later", []config.Certificate{pattern, www}, "www.test", nil, 1},
+		{"an expired certificate", []config.Certificate{expired, www}, "www.test", nil, 1},
+		{"a certificate that is not yet valid", []config.Certificate{early, www}, "www.test", nil, 1},
+		{"an expired certificate without an alternative", []config.Certificate{other, expired}, "www.test", nil, 4},
+		{"a later expiry", []config.Certificate{www, renewed}, "www.test", nil, 6},
+		{"a later expiry with another key type", []config.Certificate{rsa, renewed}, "www.test", nil, 2},
+		{"an expired certificate of a key type that the client supports", []config.Certificate{expired, rsa}, "www.test", rsaOnly, 2},
+		{"an expired certificate and a wildcard", []config.Certificate{expired, pattern}, "www.test", nil, 8},
+		{"an exact name beats a wildcard that expires later", []config.Certificate{pattern, www}, "www.test", nil, 1},
 	} {
 		client := &tls.Config{ServerName: row.server, InsecureSkipVerify: true}
 		if row.suites != nil {

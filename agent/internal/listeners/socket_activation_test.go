@@ -8,7 +8,7 @@ import (
 	"backhand/agent/config"
 )
 
-// at is a listener of which only the address counts.
+// at is a listener that has only an address.
 type at struct {
 	net.Listener
 	addr net.Addr
@@ -25,21 +25,21 @@ func TestInheritedSocketsMatchListenTables(t *testing.T) {
 		name    string
 		listens string
 		passed  []net.Listener
-		want    string // in the error; "": none
+		want    string // part of the error, or "" for none
 	}{
 		{"all addresses as systemd opens them", ":80", []net.Listener{tcp("::")}, ""},
-		{"all addresses of IPv4", ":80", []net.Listener{tcp("0.0.0.0")}, ""},
+		{"all IPv4 addresses", ":80", []net.Listener{tcp("0.0.0.0")}, ""},
 		{"all addresses, written out", "[::]:80", []net.Listener{tcp("::")}, ""},
-		{"all addresses of IPv4, written out", "0.0.0.0:80", []net.Listener{tcp("0.0.0.0")}, ""},
+		{"all IPv4 addresses, written out", "0.0.0.0:80", []net.Listener{tcp("0.0.0.0")}, ""},
 		{"one address", "10.58.4.1:80", []net.Listener{tcp("10.58.4.1")}, ""},
 		{"a Unix socket", "unix:/run/a", []net.Listener{unix("/run/a")}, ""},
-		{"a passed one and one to be opened", ":80 unix:/run/a", []net.Listener{unix("/run/a")}, ""},
+		{"one inherited socket and one to open", ":80 unix:/run/a", []net.Listener{unix("/run/a")}, ""},
 		{"none", ":80", nil, ""},
 		{"IPv6 where IPv4 is wanted", "0.0.0.0:80", []net.Listener{tcp("::")}, "passed a socket for [::]:80, which matches no [[listen]]"},
 		{"another port", ":81", []net.Listener{tcp("::")}, "which matches no [[listen]]"},
 		{"one address where all are wanted", ":80", []net.Listener{tcp("10.58.4.1")}, "which matches no [[listen]]"},
 		{"another Unix socket", "unix:/run/a", []net.Listener{unix("/run/b")}, "a socket for /run/b, which matches no [[listen]]"},
-		{"two for one", ":80", []net.Listener{tcp("::"), tcp("0.0.0.0")}, "two sockets, [::]:80 and 0.0.0.0:80, for one [[listen]]"},
+		{"two sockets for one listener", ":80", []net.Listener{tcp("::"), tcp("0.0.0.0")}, "two sockets, [::]:80 and 0.0.0.0:80, for one [[listen]]"},
 	} {
 		var listens []config.Listen
 		for addr := range strings.FieldsSeq(row.listens) {

@@ -50,10 +50,10 @@ func TestPausableListener(t *testing.T) {
 		}
 		if c, err := net.Dial("tcp", addr); err == nil {
 			c.Close()
-			t.Fatal("it takes connections while it is paused")
+			t.Fatal("the listener accepts connections while paused")
 		}
 		if s.Addr().String() != addr {
-			t.Errorf("paused it is at %v", s.Addr())
+			t.Errorf("the address changed to %v while paused", s.Addr())
 		}
 		if err := s.resume(open(addr)); err != nil {
 			t.Fatal(err)
@@ -67,15 +67,15 @@ func TestPausableListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-accepted; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("the server ended with %v", err)
+		t.Errorf("Accept returned %v, want net.ErrClosed", err)
 	}
 	late := open(addr)
 	if err := s.resume(late); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("a closed one resumed: %v", err)
+		t.Errorf("resume after Close: got %v, want net.ErrClosed", err)
 	}
-	open(addr).Close() // so resume has closed what it was given
+	open(addr).Close() // succeeds only if resume closed its argument
 	if err := s.Close(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("closed twice: %v", err)
+		t.Errorf("second Close: got %v, want net.ErrClosed", err)
 	}
 }
 
@@ -89,31 +89,31 @@ func TestUnixSocketFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o620 {
-		t.Errorf("it has mode %v, %v", st.Mode(), err)
+		t.Errorf("got mode %v, %v, want 0620", st.Mode(), err)
 	}
 	if _, err := open(); err == nil || !strings.Contains(err.Error(), "another process is listening") {
-		t.Errorf("one that answers gives %v", err)
+		t.Errorf("live socket: got %v, want \"another process is listening\"", err)
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false) // as if the process were killed
 	ln.Close()
 	if ln, err = open(); err != nil {
-		t.Fatalf("what a dead process left gives %v", err)
+		t.Fatalf("stale socket: got %v, want no error", err)
 	}
 	ln.Close()
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after Close: got %v, want the socket removed", err)
 	}
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := open(); err == nil || !strings.Contains(err.Error(), "not a socket") {
-		t.Errorf("a file gives %v", err)
+		t.Errorf("regular file: got %v, want \"not a socket\"", err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "precious" {
-		t.Errorf("the file is %q, %v", text, err)
+		t.Errorf("the file contains %q, %v, want it unchanged", text, err)
 	}
 	path = filepath.Join(dir, "lost", "s")
 	if _, err := open(); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a directory that is not there gives %v", err)
+		t.Errorf("missing directory: got %v, want fs.ErrNotExist", err)
 	}
 }

@@ -18,11 +18,11 @@ import (
 	"backhand/status/athena"
 )
 
-// hearer is another engine that notes what it is told.
+// hearer is a mirror target that records what it receives.
 type hearer struct {
 	mu    sync.Mutex
-	told  []string // names, of each time
-	looks int      // how often it was only looked at
+	told  []string // the names in each update
+	looks int      // the number of idle polls
 	reply athena.Told
 	err   error
 }
@@ -42,7 +42,7 @@ func (h *hearer) Tell(_ context.Context, said []node.Said) (athena.Told, error) 
 	return h.reply, h.err
 }
 
-// heard returns what it was told since the last time, with bars between the times.
+// heard returns the updates since the last call, separated by bars.
 func (h *hearer) heard() string {
 	synctest.Wait()
 	h.mu.Lock()
@@ -58,7 +58,7 @@ func (h *hearer) answers(reply athena.Told, err error) {
 	h.reply, h.err = reply, err
 }
 
-// startMirror runs a mirror to an engine that notes what it is told, every 2 s, until the test ends.
+// startMirror mirrors to a recording target every 2 s until the test ends.
 func startMirror(t *testing.T) (*mirror, *hearer, *componenttest.Buffer) {
 	t.Helper()
 	log := &componenttest.Buffer{}
@@ -86,13 +86,13 @@ func startMirror(t *testing.T) (*mirror, *hearer, *componenttest.Buffer) {
 	return m, h, log
 }
 
-// textOf returns what was logged until now.
+// textOf returns the log so far.
 func textOf(l *componenttest.Buffer) string {
 	synctest.Wait()
 	return l.String()
 }
 
-// push has a program push a statistic of a physical.
+// push pushes a statistic for a static server.
 func (m *mirror) push(t *testing.T, name string) {
 	t.Helper()
 	u := node.Update{Name: name, Stats: []node.Stat{{Name: "load", Value: 1}}}
@@ -107,29 +107,29 @@ func TestMirrorSendsFullStateThenChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		if got := h.heard(); got != everything {
-			t.Errorf("at first it tells %q", got)
+			t.Errorf("first update: got %q, want the full state", got)
 		}
 		m.push(t, "app02")
 		time.Sleep(time.Second)
 		if got := h.heard(); got != "" {
-			t.Errorf("before it is time, it tells %q", got)
+			t.Errorf("before the interval has passed: got %q, want nothing", got)
 		}
 		time.Sleep(2 * time.Second)
 		if got := h.heard(); got != "app02" {
-			t.Errorf("of what is new it tells %q", got)
+			t.Errorf("after a change: got %q, want app02", got)
 		}
 		time.Sleep(4 * time.Minute)
 		if got := h.heard(); got != "" {
-			t.Errorf("while nobody says anything it tells %q", got)
+			t.Errorf("without changes: got %q, want nothing", got)
 		}
 		time.Sleep(time.Minute)
 		if got := h.heard(); got != everything {
-			t.Errorf("after five minutes it tells %q", got)
+			t.Errorf("after five minutes: got %q, want the full state", got)
 		}
 		m.requestFullSync() // as a reload does
 		time.Sleep(2 * time.Second)
 		if got := h.heard(); got != everything {
-			t.Errorf("after a reload it tells %q", got)
+			t.Errorf("after a reload: got %q, want the full state", got)
 		}
 	})
 }
@@ -143,10 +143,10 @@ func TestMirrorToleratesTargetOutage(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		times := strings.Split(h.heard(), " | ")
 		if n := len(times); n < 58 || n > 63 || times[0] != "app01" || times[1] != everything {
-			t.Errorf("it tries %d times in 5 minutes, and tells %q", n, times[:2])
+			t.Errorf("got %d attempts in 5 minutes, starting with %q; want about 60, with app01 and then the full state", n, times[:2])
 		}
 		if s := m.state(); s.err == nil || s.failures != uint64(len(times)) {
-			t.Errorf("it says that %d went wrong: %v", s.failures, s.err)
+			t.Errorf("got %d failures and error %v, want one failure per attempt", s.failures, s.err)
 		}
 		h.answers(athena.Told{}, errors.New("403: mirroring is not enabled"))
 		time.Sleep(2 * time.Minute)
@@ -154,16 +154,16 @@ func TestMirrorToleratesTargetOutage(t *testing.T) {
 		h.answers(athena.Told{Engine: "first"}, nil)
 		time.Sleep(10 * time.Second)
 		if got := h.heard(); got != everything {
-			t.Errorf("when it is back, it is told %q", got)
+			t.Errorf("after the outage: got %q, want the full state", got)
 		}
 		m.push(t, "app01")
 		time.Sleep(2 * time.Second)
 		if got := h.heard(); got != "app01" || m.state().err != nil {
-			t.Errorf("then it is told %q, %v", got, m.state().err)
+			t.Errorf("next update: got %q, %v, want app01", got, m.state().err)
 		}
 		text := textOf(log)
 		if strings.Count(text, "cannot send updates") != 2 || !strings.Contains(text, "connection refused") || !strings.Contains(text, "not enabled") || strings.Count(text, "level=WARN") != 2 || strings.Count(text, "mirroring works again") != 1 {
-			t.Errorf("of all that it logs\n%s", text)
+			t.Errorf("want two warnings and one recovery message, got:\n%s", text)
 		}
 	})
 }
@@ -176,11 +176,11 @@ func TestMirrorResyncsRestartedTarget(t *testing.T) {
 		m.push(t, "app01")
 		time.Sleep(4 * time.Second)
 		if got := h.heard(); got != "app01 | "+everything {
-			t.Errorf("it is told %q", got)
+			t.Errorf("got %q, want app01 and then the full state", got)
 		}
 		time.Sleep(time.Minute)
 		if got := h.heard(); got != "" {
-			t.Errorf("and then %q", got)
+			t.Errorf("afterwards: got %q, want nothing", got)
 		}
 	})
 }
@@ -192,12 +192,12 @@ func TestMirrorPollsTargetWhileIdle(t *testing.T) {
 		h.answers(athena.Told{Engine: "second"}, nil)
 		time.Sleep(idlePollInterval + 4*time.Second)
 		if got := h.heard(); got != everything || h.looks != 1 {
-			t.Errorf("started anew, it is told %q within %v, after %d looks", got, idlePollInterval, h.looks)
+			t.Errorf("the restarted target got %q within %v, after %d polls; want the full state after 1", got, idlePollInterval, h.looks)
 		}
 		h.answers(athena.Told{}, errors.New("connection refused"))
 		time.Sleep(idlePollInterval + 2*time.Second)
 		if m.state().err == nil {
-			t.Errorf("that it is gone is not seen after %v", idlePollInterval)
+			t.Errorf("the outage is not detected after %v", idlePollInterval)
 		}
 	})
 }
@@ -210,19 +210,20 @@ func TestMirrorLogsDifferencesWhenTheyChange(t *testing.T) {
 		m.push(t, "app01")
 		time.Sleep(4 * time.Second)
 		if got := h.heard(); got != "app01 | "+everything {
-			t.Errorf("after a difference that is new it is told %q", got)
+			t.Errorf("after a new difference: got %q, want app01 and then the full state", got)
 		}
-		time.Sleep(100 * time.Second) // it is told everything every 30 s, so that it is soon known that somebody has mended it
+		// The full state is sent every 30 s, so that a fix is noticed soon.
+		time.Sleep(100 * time.Second)
 		if got := h.heard(); got != strings.Join([]string{everything, everything, everything}, " | ") {
-			t.Errorf("while they differ, it is told %q", got)
+			t.Errorf("while the configurations differ: got %q, want the full state three times", got)
 		}
 		if n := strings.Count(textOf(log), "configuration differs"); n != 1 || !strings.Contains(textOf(log), `physical \"app01\" is not listed here`) {
-			t.Errorf("it is logged %d times:\n%s", n, textOf(log))
+			t.Errorf("the difference was logged %d times, want once:\n%s", n, textOf(log))
 		}
 		h.answers(athena.Told{Engine: "first"}, nil)
 		time.Sleep(time.Minute)
 		if n := strings.Count(textOf(log), "now lists all of this agent's farms and physicals"); n != 1 || len(m.state().differences) != 0 {
-			t.Errorf("that it is over is logged %d times:\n%s", n, textOf(log))
+			t.Errorf("the fix was logged %d times, want once:\n%s", n, textOf(log))
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestFilteredNodeIsFoundByAFewProbesAMinute(t *testing.T) {
 			t.Errorf("found %v", got)
 		}
 		if n := probes.Load(); n > 35 {
-			t.Errorf("%d probes in five minutes and a half", n)
+			t.Errorf("%d probes in five and a half minutes, want at most 35", n)
 		}
 		open.Store(true)
 		if got := after(30 * time.Second); len(got) != 0 {

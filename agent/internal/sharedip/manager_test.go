@@ -241,7 +241,7 @@ func TestAssignmentOfTwoAddresses(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, 2)
 				if tt.story(w, w.hosts[0], w.hosts[1], w.hosts[2]); w.takes != tt.takes {
-					t.Errorf("addresses were taken %d times, want %d", w.takes, tt.takes)
+					t.Errorf("addresses were acquired %d times, want %d", w.takes, tt.takes)
 				}
 			})
 		})

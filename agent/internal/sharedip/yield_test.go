@@ -186,7 +186,7 @@ func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
 					w.hosts = w.hosts[:2]
 					w.pass(3*time.Second + time.Duration(phase)*RoundInterval)
 					if tt.scenario(w, w.hosts[0], w.hosts[1]); w.takes != tt.moves {
-						t.Errorf("the address was taken %d times, want %d", w.takes, tt.moves)
+						t.Errorf("the address was acquired %d times, want %d", w.takes, tt.moves)
 					}
 				})
 			}

@@ -42,20 +42,20 @@ func TestHandoverRoundTrip(t *testing.T) {
 	defer got.Close()
 	var text string
 	if !got.Get("long", &text) || text != long || got.Get("other", &text) || got.TakeListener("other") != nil {
-		t.Errorf("%d bytes came", len(text))
+		t.Errorf("wrong handover contents; received %d bytes", len(text))
 	}
 	if flags, err := unix.FcntlInt(got.files["port 0"].Fd(), unix.F_GETFL, 0); err != nil || flags&unix.O_NONBLOCK == 0 {
-		t.Errorf("the socket blocks now, so that nobody can stop accepting from it; %v", err)
+		t.Errorf("the socket is now blocking, so Accept cannot be interrupted; %v", err)
 	}
 	same := got.TakeListener("port 299")
 	must(got.Err())
 	defer same.Close()
 	if same.Addr().String() != ln.Addr().String() {
-		t.Errorf("the socket is at %v", same.Addr())
+		t.Errorf("the received socket has the wrong address %v", same.Addr())
 	}
 	from.Close()
 	if _, err := to.Receive(); !errors.Is(err, ErrPeerExited) {
-		t.Errorf("in the end: %v", err)
+		t.Errorf("after the peer closed: got %v, want ErrPeerExited", err)
 	}
 }
 
@@ -65,7 +65,7 @@ func FuzzReadMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
 		if _, err := readMessage(r); err == nil && len(b)-r.Len() != 4+int(binary.BigEndian.Uint32(b)) {
-			t.Errorf("it has read %d bytes", len(b)-r.Len())
+			t.Errorf("read %d bytes, want exactly one message", len(b)-r.Len())
 		}
 	})
 }

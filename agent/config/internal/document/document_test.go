@@ -95,7 +95,7 @@ t = 19
 	}
 }
 
-// The library's time and memory grow by the square of the depth: 240 KB of "{a=" took 24 GB.
+// The TOML library's time and memory are quadratic in the depth: 240 KB of "{a=" took 24 GB.
 func TestDepthIsBounded(t *testing.T) {
 	for _, row := range []struct {
 		name, text string
@@ -103,14 +103,14 @@ func TestDepthIsBounded(t *testing.T) {
 	}{
 		{"tables in tables", "cluster = 'web'\na = " + strings.Repeat("{a=", 60000), 2},
 		{"lists in lists", "a = " + strings.Repeat("[", 200000), 1},
-		{"a key of many names", "\n\n" + strings.Repeat("a.", 100000) + "b = 1", 3},
-		{"a header of many names", "[" + strings.Repeat("a.", 100000) + "b]", 1},
-		{"brackets in long strings do not count", "a = '''" + strings.Repeat("[", 99) + "'''", 0},
-		{"nor do those in comments", "a = 1 # " + strings.Repeat("{", 99) + "\nb = 2", 0},
-		{"nor those behind an escaped quote", `b = "\"` + strings.Repeat("[", 99) + `"`, 0},
-		{"nor do dots", "a = '" + strings.Repeat(".", 99) + "'", 0},
+		{"a key with many parts", "\n\n" + strings.Repeat("a.", 100000) + "b = 1", 3},
+		{"a header with many parts", "[" + strings.Repeat("a.", 100000) + "b]", 1},
+		{"brackets in multi-line strings do not count", "a = '''" + strings.Repeat("[", 99) + "'''", 0},
+		{"brackets in comments do not count", "a = 1 # " + strings.Repeat("{", 99) + "\nb = 2", 0},
+		{"brackets after an escaped quote do not count", `b = "\"` + strings.Repeat("[", 99) + `"`, 0},
+		{"dots in strings do not count", "a = '" + strings.Repeat(".", 99) + "'", 0},
 		{"many headers are not deep", strings.Repeat("[[route]]\npath = '/'\n", 300), 0},
-		{"an open string ends with its line", "a = '" + strings.Repeat("[", 99) + "\nb = [1]", 0},
+		{"an unterminated string ends with its line", "a = '" + strings.Repeat("[", 99) + "\nb = [1]", 0},
 	} {
 		if got := firstTooDeepLine(row.text); got != row.line {
 			t.Errorf("%s: line %d, want %d", row.name, got, row.line)

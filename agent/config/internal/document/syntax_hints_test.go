@@ -83,7 +83,7 @@ func TestInsignificantCharactersAreIgnored(t *testing.T) {
 	}
 }
 
-// What the library reads means the same when it was tidied, and what it does not then is a mistake.
+// The repair does not change the meaning of valid TOML, and invalid TOML always gives an error.
 func FuzzSyntaxRepair(f *testing.F) {
 	for _, row := range slipRows {
 		f.Add(row.text)
@@ -99,7 +99,7 @@ func FuzzSyntaxRepair(f *testing.F) {
 		_, before := toml.Decode(text, &was)
 		_, after := toml.Decode(normalizeSource(text), &is)
 		if before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is)) || after != nil && len(mistakes) == 0 {
-			t.Errorf("it was %v, %v, and is %v, %v, with %v", was, before, is, after, mistakes)
+			t.Errorf("before the repair: %v, %v; after: %v, %v; errors: %v", was, before, is, after, mistakes)
 		}
 	})
 }

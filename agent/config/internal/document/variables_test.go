@@ -9,11 +9,11 @@ import (
 func TestPartsOfVariableValuesAreRedacted(t *testing.T) {
 	for _, c := range []struct {
 		name, value string
-		line        int // of the message; the variable is in the first
+		line        int // of the message; the variable is on line 1
 		said, want  string
 	}{
 		{"address and path of a URL", "http://app:8080/k3y/", 2, "app:8080 is asked for /k3y", "${V} is asked for ${V}"},
-		{"but no other address", "http://127.0.0.1:80", 2, "127.0.0.1:80 127.0.0.1:8080", "${V} 127.0.0.1:8080"},
+		{"an unrelated address", "http://127.0.0.1:80", 2, "127.0.0.1:80 127.0.0.1:8080", "${V} 127.0.0.1:8080"},
 		{"a path without its slash", "/k3y/", 2, "route /k3y", "route ${V}"},
 		{"several lines", "one\ntwo", 2, "open one\ntwo", "open ${V}"},
 		{"a token read as an expression", "eyJh.eyJz-c2ln", 1, "unknown name eyJh", "unknown name ${V}"},

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// captureSources convert without a difference, except for their error pages. The requests are
-// "HOST TARGET", with an optional user agent. /DIR has the pages, and nothing listens on port 9009.
+// captureSources convert without a difference, except for their error pages. The requests are "HOST
+// TARGET", with an optional user agent. /DIR has the pages, and nothing listens on port 9009.
 var captureSources = map[string]struct{ text, requests string }{
 	"nginx": {
 		`daemon off; pid nginx.pid; events {} http { access_log off; absolute_redirect off;

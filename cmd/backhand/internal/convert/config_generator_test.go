@@ -77,7 +77,7 @@ func (g generator) replacement(prefix string) string {
 	return to
 }
 
-// request returns one in the form that ask takes.
+// request returns a random request in the form that ask takes.
 func (g generator) request() string {
 	path := g.pick("", "/a", "/a", "/a/b", "/a/b/c", "/ab", "/b", "/b/a", "/x") +
 		g.pick("", "", "/", "/", "x", "/x", "/x.php", "/X.PHP", "/.git/x", "/x?q=1")

@@ -31,7 +31,7 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-// alone converts a text beside which there are no files.
+// alone converts a configuration that has no other files to include.
 func alone(name, text string) (*Result, error) {
 	return (&converter{glob: func(string) ([]string, error) { return nil, nil }}).run(name, []byte(text))
 }
@@ -51,10 +51,10 @@ func TestSamplesConvertInAnyEncoding(t *testing.T) {
 			write(t, "testdata/"+file+".toml", got)
 		}
 		if diff := cmp.Diff(sample(t, file+".toml"), got); diff != "" || strings.Contains(got, "NOT CONVERTED") {
-			t.Errorf("%s is not converted whole, or otherwise than before (-rewrite):\n%s", file, diff)
+			t.Errorf("%s is incomplete or differs from the golden file (see -rewrite):\n%s", file, diff)
 		}
 		if r, err := alone(file, "\ufeff"+strings.NewReplacer("\n", "\r\n", "  ", "\t").Replace(sample(t, file))); err != nil || r.TOML != got {
-			t.Errorf("%s gives another result as Windows saves it: %v", file, err)
+			t.Errorf("%s converts differently with CRLF and tabs: %v", file, err)
 		}
 	}
 }
@@ -69,32 +69,32 @@ func frontend(text string) string {
 }
 func passed(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text }
 
-// In want, ... stands for anything.
+// In want, "..." matches anything.
 var meanings = []struct{ what, text, want string }{
-	{"marks of a wiki are read over", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
+	{"wiki markup is ignored", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
 	{"only scripts are balanced", "MulticastStats 10.0.0.1 10.0.0.255:4445\nAcceptStats 10.0.0.0/24\n<Files .php|.asp>\nBackhandFromSO a.so byHostname www\n</Files>", `[[serve]]...(\.php|\.asp)(/|$)...["byHostname www"]...["off"]`},
 	{"a directory is a path below the root", "DocumentRoot /www\n<Directory /www/shop>\nBackhand removeSelf\nBackhand byPerl\n</Directory>", `path = "/shop"...["removeSelf"]...NOT CONVERTED...unknown function "byPerl"`},
-	{"a host of mod_athena is a farm", "AthEngine On\nProxyPass /reports/ http://farm_one/app/", `to = "http://farm_one/app/"...[athena]...list the servers of farm_one`},
-	{"what is not loaded or defined does not count", strings.Repeat("LoadModule a_module a.so\n", 10) + "Define PORT 81\nListen ${PORT}\n<IfModule ssl_module>\nListen 443\n</IfModule>\n" +
+	{"a mod_athena host is a farm", "AthEngine On\nProxyPass /reports/ http://farm_one/app/", `to = "http://farm_one/app/"...[athena]...list the servers of farm_one`},
+	{"sections for missing modules and defines are ignored", strings.Repeat("LoadModule a_module a.so\n", 10) + "Define PORT 81\nListen ${PORT}\n<IfModule ssl_module>\nListen 443\n</IfModule>\n" +
 		"<IfDefine CGI>\n<Location />\nRequire all denied\n</Location>\n</IfDefine>", `":81" # f:12: Listen ${PORT} [[farm]]...farm = "local"...<IfDefine CGI> -- the condition is false`},
 	{"Apache's TLS", "<VirtualHost *:443>\nSSLEngine on\nSSLProtocol -all +TLSv1.3\nSSLCertificateFile /a.pem\n</VirtualHost>", `":443"...{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
 	{"Apache's passwords", passed("<Location />\nAuthType Basic\nAuthUserFile /users\nRequire valid-user\n</Location>"), `users = "/users"`},
 	{"a group closes the route", passed("<Location /a>\nRequire group staff\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
-	{"so does a name among networks", passed("<Location /a>\nOrder allow,deny\nAllow from example.com\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
-	{"so does a guard for some methods", passed("<Location /a>\n<Limit POST>\nRequire all denied\n</Limit>\n</Location>"), `path = "/a" when = 'method in ["POST"]' answer = 403`},
-	{"so does auth_request", proxied("auth_request /auth;"), `path = "/" answer = 403...CLOSED WITH 403`},
-	{"so does a list in a file, as far as is known", frontend("http-request deny if { path_beg /a } !{ src -f /office }"), `when = 'path startsWith "/a"' answer = 403...CLOSED WITH 403`},
-	{"an unknown scope closes the one around it", server(`location ~ (?<!a)b { deny all; }`), `path = "/" answer = 403...closes server (f:1)`},
+	{"a host name among networks closes the route", passed("<Location /a>\nOrder allow,deny\nAllow from example.com\n</Location>"), `path = "/a" answer = 403...CLOSED WITH 403`},
+	{"a rule for some methods closes the route", passed("<Location /a>\n<Limit POST>\nRequire all denied\n</Limit>\n</Location>"), `path = "/a" when = 'method in ["POST"]' answer = 403`},
+	{"auth_request closes the route", proxied("auth_request /auth;"), `path = "/" answer = 403...CLOSED WITH 403`},
+	{"a list in a file closes the known scope", frontend("http-request deny if { path_beg /a } !{ src -f /office }"), `when = 'path startsWith "/a"' answer = 403...CLOSED WITH 403`},
+	{"an unknown scope closes the enclosing scope", server(`location ~ (?<!a)b { deny all; }`), `path = "/" answer = 403...closes server (f:1)`},
 	{"a counter closes the route", frontend("http-request deny if { sc_http_req_rate(0) gt 9 }"), `path = "/" answer = 403...no stick tables`},
-	{"a field that cannot be set is not left to the client", proxied("proxy_set_header X-User $who;"), `"X-User" = ""...NOT CONVERTED`},
-	{"an inner site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...its own port`},
+	{"a header that cannot be set is not left to the client", proxied("proxy_set_header X-User $who;"), `"X-User" = ""...NOT CONVERTED`},
+	{"an internal site does not become public", server("listen 127.0.0.1:80; return 204;") + server("listen 80; return 410;"), `":80"...answer = 410...its own port`},
 	{"TLS never becomes plain text", server("listen 443 ssl; include certs.conf;"), `certificates = [...no such file...no certificate was found`},
 	{"nginx's TLS", server("listen 443 ssl; listen [::]:443 ssl; ssl_certificate /a; ssl_certificate_key /b; ssl_client_certificate /ca; ssl_verify_client on; root /www;"), `[{ cert = "/a", key = "/b" }]...client_ca = "/ca"...client_cert = true`},
 	{"a log of errors only", frontend("option httplog\noption dontlog-normal"), `min_status = 500`},
 	{"HAProxy's TLS", frontend("bind :443 ssl crt /a.pem ssl-min-ver TLSv1.3"), `{ cert = "/a.pem", key = "/a.pem" }...min_tls = "1.3"`},
-	{"the Host of checks", frontend(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
-	{"files stay with a web server at a free port", server("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},
-	{"without one its work is lost", proxied("ssi on;"), "NOT CONVERTED...ssi on"},
+	{"the Host of health checks", frontend(`option httpchk GET /up HTTP/1.1\r\nHost:\ a.test` + "\nserver t 10.0.0.2:80 check"), `check = "/up"...check_host = "a.test"`},
+	{"files stay with a web server on a free port", server("root /www; location /a/ { proxy_pass http://127.0.0.1:8080; }"), `web server to http://127.0.0.1:8081...farm = "local"...LEFT TO THE WEB SERVER...root /www`},
+	{"without a web server its directives are lost", proxied("ssi on;"), "NOT CONVERTED...ssi on"},
 	{"a CDN's client header", server("set_real_ip_from 10.1.0.0/16; real_ip_header CF-Connecting-IP; return 204;"), `real_ip_header = "CF-Connecting-IP"...10.1.0.0/16`},
 	{"nginx buffers by default", proxied(""), "buffer = true"},
 	{"streamed responses", proxied("proxy_buffering off;"), `buffer = "request"`},
@@ -104,24 +104,24 @@ var meanings = []struct{ what, text, want string }{
 	{"rates by header", "limit_req_zone $http_x_api_key zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "header:x-api-key"`},
 	{"rates by cookie", "limit_req_zone $cookie_sid zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z;"), `rate = "30/m"...rate_by = "cookie:sid"`},
 	{"rates", "limit_req_zone $binary_remote_addr zone=z:1m rate=30r/m;\n" + proxied("limit_req zone=z burst=5;"), `rate = "30/m"...burst = 6`},
-	{"what an agent refuses is listed", proxied("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
+	{"values that the agent rejects are listed", proxied("proxy_read_timeout soon;"), "NOT CONVERTED...proxy_read_timeout soon -- route.response_head"},
 	{"a filter is lost for proxied requests", server("ssi on; location /a/ { root /www; } location / { proxy_pass http://10.0.0.1; }"), "NOT CONVERTED...ssi on -- proxied requests no longer"},
 	{"compression of files stays", server("location /a/ { root /www; gzip on; } location / { proxy_pass http://10.0.0.1; }"), "LEFT TO THE WEB SERVER...gzip on"},
 	{"Apache implies TLS on port 443", "<VirtualHost *:443>\nSSLCertificateFile /a.pem\n</VirtualHost>", `{ cert = "/a.pem"`},
-	{"and on a port for https", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
+	{"Apache implies TLS on an https port", "Listen 8443 https\nSSLCertificateFile /a.pem", `{ cert = "/a.pem"`},
 	{"the header of forwardfor", frontend("option forwardfor header X-Client"), `request_headers."X-Client" = "{client}"`},
 	{"an exact path can become a file", server("location = / { proxy_pass http://10.0.0.1/app/index.html; }"), `to = "http://at-10-0-0-1/app/index.html"...path_regex = "^/$"`},
 	{"TRACE stays off", passed("TraceEnable Off"), `when = 'method == "TRACE"' answer = 405`},
 	{"an unknown keyword has a reason", frontend("frobnicate 3"), "frobnicate 3 -- convert knows no equivalent"},
 	{"proxy_redirect off is inherited", server("proxy_redirect off; location /a/ { proxy_pass http://10.0.0.1/; }"), `to = "http://at-10-0-0-1/"...rewrite_location = false`},
-	{"and overridden", server("proxy_redirect off; location / { proxy_redirect default; proxy_pass http://10.0.0.1; }"), "proxy_redirect off -- another directive overrides it"},
+	{"proxy_redirect off is overridden", server("proxy_redirect off; location / { proxy_redirect default; proxy_pass http://10.0.0.1; }"), "proxy_redirect off -- another directive overrides it"},
 	{"$host has no port", proxied("proxy_set_header Host $host; proxy_set_header X-Forwarded-Host $host;"), `"Host" = "{host}"..."X-Forwarded-Host" = "{host}"`},
 	{"a capture may lack its slash", server("location /a { rewrite ^/a(.*)$ $1 break; proxy_pass http://10.0.0.1; }"), `path startsWith "/a/"...to = "http://at-10-0-0-1/{path.1}"...answer = 403...without a leading slash`},
 	{"a server's rewrite begins with a capture", server("rewrite ^/a(/.*)$ $1 last; location / { proxy_pass http://10.0.0.1; }"), `to = "http://at-10-0-0-1/{path.1}"`},
 	{"a WebSocket balancer", passed("<Proxy balancer://b>\nBalancerMember wss://10.0.0.2\n</Proxy>\nRewriteEngine on\nRewriteRule ^/ws/(.*) balancer://b/$1 [P]"), `url = "https://10.0.0.2"...to = "http://b/{path.1}"`},
 	{"WebSockets keep the rules of sections", passed("RewriteEngine on\nRewriteCond %{HTTP:Upgrade} websocket\nRewriteRule ^/(.*) ws://10.0.0.2/$1 [P]\n<Location /a>\nRequire ip 10.1\n</Location>"), `path = "/a" when = 'header("Upgrade") matches ` + "`websocket`' farm = \"at-10-0-0-2\"...allow = "},
 	{"passwords are not copied", frontend("stats auth admin:secret"), "stats auth ."},
-	{"TCP is not carried", "listen db\nbind :5432", "bind :5432 -- only mode http"},
+	{"TCP is not converted", "listen db\nbind :5432", "bind :5432 -- only mode http"},
 }
 
 func TestDirectiveConversion(t *testing.T) {
@@ -209,7 +209,8 @@ func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	}
 }
 
-// FuzzConvert holds that the result is TOML, and names the line of every directive that does more than hold others.
+// FuzzConvert checks that the result is valid TOML and cites the line of every directive that is
+// not just a container.
 func FuzzConvert(f *testing.F) {
 	for _, file := range samples {
 		f.Add(sample(f, file))

@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// echo runs a server that says what it was asked.
+// echo runs a server that echoes each request.
 func echo(t *testing.T, h *lab.Host, port int) {
 	ln, err := h.Listen(t.Context(), "tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
@@ -31,7 +31,7 @@ func echo(t *testing.T, h *lab.Host, port int) {
 	t.Cleanup(func() { s.Close() })
 }
 
-// runConverted runs an agent by what is made of a file, with a state_dir of the test.
+// runConverted runs an agent with the converted configuration and a temporary state_dir.
 func runConverted(t *testing.T, h *lab.Host, program, file string) {
 	dir := t.TempDir()
 	text := strings.Replace(convertFile(t, file).TOML, `"/var/backhand"`, tomlString(dir), 1)
@@ -45,8 +45,8 @@ func runConverted(t *testing.T, h *lab.Host, program, file string) {
 
 const outagePage = "back soon"
 
-// ask returns what of an answer must not change. The request is "METHOD HOST TARGET USER-AGENT".
-// The user agent "websocket" asks for an upgrade.
+// ask returns the parts of a response that conversion must preserve. The request is "METHOD HOST
+// TARGET USER-AGENT". The user agent "websocket" requests an upgrade.
 func ask(client *http.Client, address, request string) string {
 	words := strings.Fields(request)
 	req, _ := http.NewRequest(words[0], "http://"+address+words[2], nil)
@@ -93,7 +93,8 @@ func TestModBackhandExampleConvertsAndRuns(t *testing.T) {
 	answers(t, client, "10.58.4.1", "/backhand/", "200")
 }
 
-// The program runs by its file on host 1, the agent by what was made of it on host 4. The others ask both.
+// The original server runs its configuration on host 1, and the agent runs the conversion on host
+// 4. The other hosts send requests to both.
 func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 4)
@@ -125,7 +126,7 @@ func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 				answers(t, client, "10.58.4.4"+from.port, "/api/", "200 900")
 				for _, r := range requests {
 					if want, got := ask(client, "10.58.4.1"+from.port, r), ask(client, "10.58.4.4"+from.port, r); got != want {
-						t.Errorf("%v %s: %q, and %s answers %q", from, r, got, command[0], want)
+						t.Errorf("%v %s: got %q, but %s returned %q", from, r, got, command[0], want)
 					}
 				}
 			}

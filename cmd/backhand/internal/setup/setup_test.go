@@ -94,7 +94,7 @@ func TestGuessAddress(t *testing.T) {
 			all = append(all, InterfaceAddress{Prefix: netip.MustParsePrefix(prefix), Interface: name})
 		}
 		if got, ok := GuessAddress(all); ok != (want != "") || ok && got.Addr().String() != want {
-			t.Errorf("of %s: %v, %v; want %q", has, got, ok, want)
+			t.Errorf("%s: got %v, %v; want %q", has, got, ok, want)
 		}
 	}
 }

@@ -1,5 +1,6 @@
-# enter.sh DIR SCRIPT, as the first process of new namespaces: runs the script in an overlay of this machine's files, with a network of
-# its own in which it is 10.58.4.1. Whatever it changes or starts ends with it. $BRING is copied to /tmp.
+# enter.sh DIR SCRIPT must be the first process of new namespaces. It runs the script in an overlay
+# of this machine's files, on a private network with the address 10.58.4.1. All changes and
+# processes end with it. $BRING is copied to /tmp.
 set -eu
 [ $$ = 1 ]
 mount -t tmpfs tmpfs "$1"
@@ -25,7 +26,7 @@ install "$here/systemctl" "$root/usr/bin/systemctl"
 exec chroot "$root" bash -euc '
 	cd /tmp
 	rm -rf /etc/backhand /var/lib/backhand /etc/letsencrypt
-	# exits CODE COMMAND... runs it; said PATTERN looks into what it printed.
+	# exits CODE COMMAND... checks the exit code; said PATTERN searches the output.
 	exits() { local code=0; "${@:2}" >said 2>&1 || code=$?; cat said; [ $code = "$1" ]; }
 	said() { grep -qE -- "$1" said; }
 	soon() { for _ in {1..600}; do "$@" && return; sleep 0.1; done; false; }

@@ -1,4 +1,4 @@
-# $SERVER, with the files that Debian gives it.
+# Tests $SERVER with Debian's default configuration.
 install backhand /usr/bin
 export APACHE_STARTED_BY_SYSTEMD=true
 echo hello >/var/www/html/index.html
