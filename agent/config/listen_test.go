@@ -146,7 +146,7 @@ certificates = { cert = '/c/good.pem', key = '/c/good.key' }`,
 			"an unknown listen setting", "[[listen]]\naddress = ':80'\nbacklog = 5",
 			[]string{"4: unknown setting listen.backlog: remove it; listen accepts address, " +
 				"behind_tls, certificates, client_ca, clients, connections, " +
-				"connections_per_address, min_tls, mode, peers, proxy_protocol, redirect, " +
+				"connections_per_address, http3, min_tls, mode, peers, proxy_protocol, redirect, " +
 				"response_headers, strict_sni"},
 		},
 	} {

@@ -7,8 +7,10 @@ import (
 	"encoding/pem"
 	"flag"
 	"fmt"
+	"io"
 	"math"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -50,6 +52,12 @@ func startSoakCluster(t *testing.T) (*soakCluster, *soakLoad) {
 	for farm, url := range c.origins.urls {
 		c.config += fmt.Sprintf("[[serve]]\nfarm = %q\norigin = %q\nidle = \"300ms\"\n", farm, url)
 	}
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.Header().Set("Connection", "close") // an idle connection would look like a leak
+	}))
+	t.Cleanup(collector.Close)
+	c.config += fmt.Sprintf("[tracing]\nendpoint = %q\nsample_ratio = 0.05\n", collector.URL)
 	c.config += "[proxy]\nconnect = \"10s\"\n" + featureSettings + "[log]\naccess = \"{dir}/access\"\nformat = \"json\"\n" + hopping(t, "1s") + unicastGossip(c.agents...)
 	for _, h := range c.agents {
 		c.writeConfig(h)
