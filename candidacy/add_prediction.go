@@ -13,8 +13,8 @@ func addPrediction() Spec {
 			"stops one load balancer from sending every request to the member that last looked " +
 			"idle. It does not see requests from other load balancers.\n\n" +
 			"Each request adds 1 to the load average (byLoad, byCost), one busy worker " +
-			"(byBusyChildren) and one busy CPU (byCPU). Physicals have no beats; this host's " +
-			"in-flight requests to them are counted anyway.\n\n" +
+			"(byBusyChildren) and one busy CPU (byCPU). Static servers have no beats; this " +
+			"host's in-flight requests to them are counted anyway.\n\n" +
 			"It does not change the candidates and can appear anywhere in the chain.",
 		Source: sourceBuiltinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
 		Make: makeAddPrediction,

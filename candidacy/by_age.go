@@ -19,8 +19,8 @@ func byAge() Spec {
 			"also be a duration (`500ms`) or a number of the member's beat intervals: `6b` drops " +
 			"a member that has missed six beats in a row.\n\n" +
 			"The age is the time since the beat arrived, plus the age of its metrics when it was " +
-			"sent. This host and physicals are never dropped. To expire a physical, set " +
-			"`expect_update`.",
+			"sent. This host and static servers are never dropped. To expire a static server, " +
+			"set `expect_update`.",
 		Source: sourceWhitePaper, Example: "byAge 6",
 		Make: makeByAge,
 	}

@@ -11,7 +11,7 @@ func byBusyChildren() Spec {
 		Name: "byBusyChildren", Usage: "byBusyChildren [BIAS]",
 		Doc: "Sorts by the number of busy workers, fewest first. Workers are the origin's " +
 			"processes or threads. If the origin does not report them, its in-flight requests " +
-			"are used. For a physical, this host's in-flight requests to it are used.\n\n" +
+			"are used. For a static server, this host's in-flight requests to it are used.\n\n" +
 			"BIAS (an integer, default 0) is subtracted from this host's count, to prefer " +
 			"serving locally.",
 		Source: sourceBuiltinsH + "; BIAS is not confirmed by that source", Example: "byBusyChildren 2",

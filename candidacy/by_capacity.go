@@ -15,8 +15,8 @@ func byCapacity() Spec {
 			"speed.\n\n" +
 			"Capacity is the number of requests that it serves at once at full speed (its " +
 			"slots). Speed is the requests per second that one busy slot completes. Nodes report " +
-			"these values in their beats; for physicals, set `capacity` and `weight`. An unknown " +
-			"speed counts as the farm's median.",
+			"these values in their beats; for static servers, set `capacity` and `weight`. An " +
+			"unknown speed counts as the farm's median.",
 		Source: sourceBackhand + "; weighted sampling: Efraimidis and Spirakis, 2006", Example: "byCapacity",
 		Make: makeByCapacity,
 	}

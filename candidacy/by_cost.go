@@ -11,15 +11,14 @@ func byCost() Spec {
 	return Spec{
 		Name: "byCost", Usage: "byCost",
 		Doc: "Sorts by a cost that combines memory use and load average, lowest first. The cost " +
-			"is `n^memory + n^(load / mark)`. It rises steeply as either resource runs out, so a " +
-			"host that is short of one gets fewer requests.\n\n" +
+			"is `n^memory + n^(load / mark)`. It rises steeply as either resource runs out.\n\n" +
 			"- `n` is the number of eligible members in the farm, at least 2.\n" +
 			"- `memory` is the fraction of memory in use, or 1 if the node does not report it.\n" +
 			"- `load` is the 1-minute load average, scaled to the CPU speed of the fastest " +
 			"host.\n" +
 			"- `mark` is the highest such load in the cluster, rounded up to a power of two. " +
 			"After a peak, it decays with a half-life of ten minutes.\n\n" +
-			"Physicals have no cost. They come last and keep their order.",
+			"Static servers come last and keep their order.",
 		Source: sourceWhitePaper + "; Amir, Awerbuch, Borgstrom: A Cost-Benefit Framework, 1998", Example: "byCost",
 		Make: makeByCost,
 	}

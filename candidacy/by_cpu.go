@@ -11,7 +11,7 @@ func byCPU() Spec {
 	return Spec{
 		Name: "byCPU", Usage: "byCPU",
 		Doc: "Sorts by CPU idle time, most idle first. Idle time is measured between the last " +
-			"two beats. Physicals do not report it, so they come last and keep their order.",
+			"two beats. Static servers come last and keep their order.",
 		Source: sourceWhitePaper, Example: "byCPU",
 		Make: makeByCPU,
 	}

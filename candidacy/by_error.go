@@ -14,11 +14,12 @@ func byError() Spec {
 		Name: "byError", Usage: "byError [SECONDS]",
 		Doc: "Makes later steps avoid unhealthy members (passive health checking). It drops no " +
 			"candidates itself.\n\n" +
-			"- byTraffic avoids demoted members. A member is demoted for a class of requests when " +
-			"it returns far more errors, 4xx responses or redirects for them than its farm.\n" +
+			"- byTraffic avoids demoted members. A member is demoted for a class of requests " +
+			"when it returns far more errors, 4xx responses or redirects for them than its " +
+			"farm.\n" +
 			"- Each error counts as an in-flight request for SECONDS (default 5, at most 60) or " +
 			"until the member's next success, unless the other members fail too. This affects " +
-			"byTraffic, byWater and, for physicals, byBusyChildren.\n" +
+			"byTraffic, byWater and, for static servers, byBusyChildren.\n" +
 			"- Overdue requests also count as extra load, so a stalled or slow member stops " +
 			"receiving new requests.\n\n" +
 			"Errors are failed connections, timeouts, responses that are truncated, too large or " +

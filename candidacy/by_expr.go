@@ -31,8 +31,8 @@ func byExpr() Spec {
 			"`startsWith`, `endsWith`, `matches` (with a literal pattern), `? :` and `let`.\n" +
 			"- Functions: `abs`, `ceil`, `floor`, `round`, `min` and `max`.\n\n" +
 			"A metric without a value is NaN, so every comparison with it is false, except `!=`. " +
-			"Examples are the load average of a physical and a statistic that was never pushed. " +
-			"A candidate whose result is NaN, or infinite like `1/0`, sorts last.",
+			"An example is a static server's load average. A candidate whose result is NaN, or " +
+			"infinite like `1/0`, sorts last.",
 		Source: "backhand; the language: expr-lang.org", Example: `byExpr load1 / cpus < 2 && zone != "b"`,
 		Make: makeByExpr,
 	}

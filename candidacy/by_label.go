@@ -13,7 +13,7 @@ func byLabel() Spec {
 		Name: "byLabel", Usage: "byLabel KEY[=VALUE]",
 		Doc: "Keeps the members that have the label KEY. If VALUE is given, the label must have " +
 			"that value. Both are case-sensitive. Set `labels` in `[node]` for a node, or in the " +
-			"member's entry in `[[farm]]` for a physical.",
+			"member's entry in `[[farm]]` for a static server.",
 		Source: sourceBackhand, Example: "byLabel disk=ssd",
 		Make: makeByLabel,
 	}

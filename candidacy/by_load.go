@@ -10,8 +10,8 @@ import (
 func byLoad() Spec {
 	return Spec{
 		Name: "byLoad", Usage: "byLoad [BIAS]",
-		Doc: "Sorts by the 1-minute load average, lowest first. Physicals have no load average, " +
-			"so they come last and keep their order.\n\n" +
+		Doc: "Sorts by the 1-minute load average, lowest first. Static servers come last and " +
+			"keep their order.\n\n" +
 			"BIAS (default 0) is subtracted from this host's load, to allow for the cost of " +
 			"forwarding a request. 0.5 is a reasonable value.",
 		Source: sourceWhitePaper + "; BIAS: " + sourceApacheBook, Example: "byLoad 0.5",

@@ -12,9 +12,8 @@ import (
 func byRoundRobin() Spec {
 	return Spec{
 		Name: "byRoundRobin", Usage: "byRoundRobin",
-		Doc: "Chooses the candidates in turn, in proportion to their weights (smooth weighted round " +
-			"robin). A heavy member's turns are spread out between those of the others. Load, " +
-			"capacity and errors are ignored.\n\n" +
+		Doc: "Chooses the candidates in turn, in proportion to their weights (smooth weighted " +
+			"round robin). Load, capacity and errors are ignored.\n\n" +
 			"Each route on each load balancer has its own rotation, and load balancers start at " +
 			"different positions. A member that recently could not be reached is skipped while " +
 			"others remain. A retry does not use up a turn: it goes to a random other member, by " +

@@ -32,9 +32,9 @@ func bySession() Spec {
 			"- A value that starts with the member's IP address in hexadecimal: 8 digits for " +
 			"IPv4 (`0a000005` is 10.0.0.5) or 32 for IPv6. The rest is ignored. If several " +
 			"members have that address, the first is used.\n\n" +
-			"A draining member keeps its sessions. If the member is a physical that is off, down " +
-			"or out, the request goes to its `forward_off` or `forward_down`, if set. If there " +
-			"is no session, or it identifies no candidate, the candidates do not change.",
+			"A draining member keeps its sessions. If the member is a static server that is off, " +
+			"down or out, the request goes to its `forward_off` or `forward_down`, if set. If " +
+			"there is no session, or it identifies no candidate, the candidates do not change.",
 		Source:  "mod_backhand, README.bySession; path parameters are specific to backhand",
 		Example: "bySession PHPSESSID=",
 		Make:    makeBySession,

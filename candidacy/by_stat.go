@@ -14,8 +14,8 @@ func byStat() Spec {
 	return Spec{
 		Name: "byStat", Usage: "byStat NAME [asc|desc|<N|>N ...]",
 		Doc: "Sorts or filters the candidates by one metric. NAME is a built-in metric, or " +
-			"`stat.NAME` for a custom statistic that a program pushes for a node or a " +
-			"physical.\n\n" +
+			"`stat.NAME` for a custom statistic that a program pushes for a node or a static " +
+			"server.\n\n" +
 			"- `asc` sorts lowest first and `desc` highest first. Members with an unknown value " +
 			"come last. With only NAME, the default is `asc`.\n" +
 			"- The bounds `<N`, `<=N`, `>N` and `>=N` drop members whose value is out of range " +

@@ -22,10 +22,9 @@ func byWater() Spec {
 			"throughput.\n" +
 			"- `Lambda` is the farm's arrival rate divided by its maximum throughput.\n" +
 			"- `T` is the beat interval.\n\n" +
-			"The values come from beats and include the traffic of all load balancers. Because " +
-			"the choice is random, they can share these values without all choosing the same " +
-			"member. For a physical, `n` counts only this host's requests. If no member is below " +
-			"the level, byWater behaves like byCapacity.",
+			"The values come from beats and include the traffic of all load balancers. The " +
+			"random choice keeps them from herding. For a static server, `n` counts only this " +
+			"host's requests. If no member is below the level, byWater behaves like byCapacity.",
 		Source:  sourceBackhand + "; Dahlin: Interpreting Stale Load Information, 2000; weighted sampling: Efraimidis and Spirakis, 2006",
 		Example: "byWater 1",
 		Make:    makeByWater,

@@ -11,7 +11,7 @@ func byZone() Spec {
 		Name: "byZone", Usage: "byZone [ZONE]",
 		Doc: "Prefers the members in ZONE, by default this host's zone. If any candidate is in " +
 			"the zone, the others are dropped. All are kept if none is, or if ZONE is omitted " +
-			"and this host has no zone. Set `zone` in `[node]`. Physicals have no zone.",
+			"and this host has no zone. Set `zone` in `[node]`. Static servers have no zone.",
 		Source: sourceBackhand, Example: "byZone",
 		Make: makeByZone,
 	}

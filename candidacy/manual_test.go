@@ -19,127 +19,49 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
-// manualExamples holds the manual's example for each function.
-var manualExamples = map[string]struct {
-	comment string
-	chain   []string
-}{
-	"addPrediction": {
-		"Choose by load average, counting the requests sent since the last beat.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byLoad", "addPrediction", "orElse"},
-	},
-	"addSelf": {
-		"Compare this host with a few random other members.",
-		[]string{"removeSelf", "byAge", "byRandom", "byLogWindow", "addSelf", "byLoad 0.5"},
-	},
-	"addSession": {
-		"Sticky sessions with a cookie that lasts one day.",
-		[]string{"bySession srv", "auto", "addSession srv Max-Age=86400"},
-	},
-	"byAge": {
-		"Skip members that have been silent for 10 seconds.",
-		[]string{"byAge 10s", "byTraffic"},
-	},
-	"byBusyChildren": {
-		"Choose the member with the fewest busy workers among a few random ones.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byBusyChildren"},
-	},
-	"byCapacity": {
-		"Weighted random balancing.",
-		[]string{"byAge 6b", "byCapacity"},
-	},
-	"byCost": {
-		"Choose the cheapest of a few random members.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byCost"},
-	},
-	"byCPU": {
-		"Choose the most idle of a few random members.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byCPU"},
-	},
-	"byError": {
-		"Count each error for up to 30 seconds.",
-		[]string{"byAge 6b", "byError 30s", "byTraffic"},
-	},
-	"byExpr": {
-		"Skip members whose load average is 2 per CPU or more.",
-		[]string{"byExpr load1 / cpus < 2", "auto"},
-	},
-	"byHash": {
-		"Send each path to the same cache server.",
-		[]string{"byAge 6b", "byHash path"},
-	},
-	"byHostname": {
-		"Use only the members www1, www2 and so on.",
-		[]string{"byHostname ^www[0-9]+$", "auto"},
-	},
-	"byLabel": {
-		"Use only members with SSDs.",
-		[]string{"byLabel disk=ssd", "auto"},
-	},
-	"byLoad": {
-		"Choose the least loaded of a few random members, with a preference for this host.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byLoad 0.5"},
-	},
-	"byLogWindow": {
-		"Choose the fastest of a few random members.",
-		[]string{"byAge", "byRandom", "byLogWindow", "byTraffic"},
-	},
-	"byRandom": {
-		"Random balancing.",
-		[]string{"byAge 6b", "byRandom"},
-	},
-	"byRoundRobin": {
-		"Weighted round robin.",
-		[]string{"byAge 6b", "byRoundRobin"},
-	},
-	"bySession": {
-		"The application starts its session IDs with the address of its host.",
-		[]string{"bySession PHPSESSID", "auto"},
-	},
-	"bySlowStart": {
-		"Warm up new members for two minutes.",
-		[]string{"bySlowStart 2m", "auto"},
-	},
-	"byStat": {
-		"Skip members that use 90% of their memory or more.",
-		[]string{"byStat mem_used <0.9", "auto"},
-	},
-	"bySubset": {
-		"Use a subset of at least 16 members on each load balancer.",
-		[]string{"byAge 6b", "bySubset 16", "byTraffic"},
-	},
-	"byTraffic": {
-		"Choose by expected response time, without refusals.",
-		[]string{"byAge 6b", "byError", "byTraffic"},
-	},
-	"byWater": {
-		"Fill all members evenly, looking two beats ahead.",
-		[]string{"byAge 6b", "byWater 2"},
-	},
-	"byZone": {
-		"Stay in this host's zone while it has a live member.",
-		[]string{"byZone", "auto"},
-	},
-	"HTTPRedirectToIP": {
-		"Let clients download directly from a member.",
-		[]string{"byAge 6b", "byCapacity", "HTTPRedirectToIP"},
-	},
-	"HTTPRedirectToName": {
-		"Redirect to www1.example.com if www1 is chosen.",
-		[]string{"byAge 6b", "byCapacity", "HTTPRedirectToName %S.example.com"},
-	},
-	"off": {
-		"Always serve this route locally.",
-		[]string{"off"},
-	},
-	"orElse": {
-		"Allow one refusal per request.",
-		[]string{"byAge 6b", "byTraffic", "orElse 1"},
-	},
-	"removeSelf": {
-		"Send requests only to other hosts.",
-		[]string{"removeSelf", "auto"},
-	},
+// manualIndex groups the functions by purpose.
+var manualIndex = []struct{ purpose, names string }{
+	{"Filter", "byAge byExpr byHostname byLabel byStat byZone"},
+	{"Sort by load", "byTraffic byBusyChildren byCost byCPU byLoad addPrediction"},
+	{"Shuffle or rotate", "byCapacity byRandom byRoundRobin byWater"},
+	{"Keep a subset", "byLogWindow bySubset"},
+	{"Session affinity", "addSession byHash bySession"},
+	{"Protect members", "byError bySlowStart orElse"},
+	{"Include or exclude this host", "addSelf off removeSelf"},
+	{"Redirect", "HTTPRedirectToIP HTTPRedirectToName"},
+}
+
+// manualExamples holds the manual's example chain for each function.
+var manualExamples = map[string][]string{
+	"addPrediction":      {"byAge", "byRandom", "byLogWindow", "byLoad", "addPrediction", "orElse"},
+	"addSelf":            {"removeSelf", "byAge", "byRandom", "byLogWindow", "addSelf", "byLoad 0.5"},
+	"addSession":         {"bySession srv", "auto", "addSession srv Max-Age=86400"},
+	"byAge":              {"byAge 10s", "byTraffic"},
+	"byBusyChildren":     {"byAge", "byRandom", "byLogWindow", "byBusyChildren"},
+	"byCapacity":         {"byAge 6b", "byCapacity"},
+	"byCost":             {"byAge", "byRandom", "byLogWindow", "byCost"},
+	"byCPU":              {"byAge", "byRandom", "byLogWindow", "byCPU"},
+	"byError":            {"byAge 6b", "byError 30s", "byTraffic"},
+	"byExpr":             {"byExpr load1 / cpus < 2", "auto"},
+	"byHash":             {"byAge 6b", "byHash path"},
+	"byHostname":         {"byHostname ^www[0-9]+$", "auto"},
+	"byLabel":            {"byLabel disk=ssd", "auto"},
+	"byLoad":             {"byAge", "byRandom", "byLogWindow", "byLoad 0.5"},
+	"byLogWindow":        {"byAge", "byRandom", "byLogWindow", "byTraffic"},
+	"byRandom":           {"byAge 6b", "byRandom"},
+	"byRoundRobin":       {"byAge 6b", "byRoundRobin"},
+	"bySession":          {"bySession PHPSESSID", "auto"},
+	"bySlowStart":        {"bySlowStart 2m", "auto"},
+	"byStat":             {"byStat mem_used <0.9", "auto"},
+	"bySubset":           {"byAge 6b", "bySubset 16", "byTraffic"},
+	"byTraffic":          {"byAge 6b", "byError", "byTraffic"},
+	"byWater":            {"byAge 6b", "byWater 2"},
+	"byZone":             {"byZone", "auto"},
+	"HTTPRedirectToIP":   {"byAge 6b", "byCapacity", "HTTPRedirectToIP"},
+	"HTTPRedirectToName": {"byAge 6b", "byCapacity", "HTTPRedirectToName %S.example.com"},
+	"off":                {"off"},
+	"orElse":             {"byAge 6b", "byTraffic", "orElse 1"},
+	"removeSelf":         {"removeSelf", "auto"},
 }
 
 const manualPage = "../contrib/docs/candidacy-functions.md"
@@ -179,21 +101,27 @@ func TestManualIsUpToDate(t *testing.T) {
 // functionsMarkdown returns an index of the functions, followed by a section for each.
 func functionsMarkdown() string {
 	var index, sections strings.Builder
-	index.WriteString("\n| Function | Summary |\n| --- | --- |\n")
+	index.WriteString("\n| Purpose | Functions |\n| --- | --- |\n")
+	for _, group := range manualIndex {
+		var links []string
+		for name := range strings.FieldsSeq(group.names) {
+			links = append(links, fmt.Sprintf("[`%s`](#%s)", name, strings.ToLower(name)))
+		}
+		fmt.Fprintf(&index, "| %s | %s |\n", group.purpose, strings.Join(links, ", "))
+	}
 	for _, s := range candidacy.Builtin().Specs() {
-		summary, _, _ := strings.Cut(s.Doc, ". ")
-		fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n",
-			s.Name, strings.ToLower(s.Name), strings.TrimSuffix(summary, "."))
-		fmt.Fprintf(&sections, "### %s\n\nSyntax: `%s`\n\n", s.Name, s.Usage)
+		fmt.Fprintf(&sections, "### %s\n\n", s.Name)
+		if s.Usage != s.Name {
+			fmt.Fprintf(&sections, "Syntax: `%s`\n\n", s.Usage)
+		}
 		for line := range strings.SplitSeq(s.Doc, "\n") {
 			if strings.HasPrefix(line, "Metrics: ") { // the page has a table instead
 				line = "See [load metrics](#load-metrics) for the names."
 			}
 			sections.WriteString(wrapMarkdown(markCode(s, line)))
 		}
-		example := manualExamples[s.Name]
-		fmt.Fprintf(&sections, "\n```\n# %s\nchain = [\"%s\"]\n```\n\n",
-			example.comment, strings.Join(example.chain, `", "`))
+		example := strings.Join(manualExamples[s.Name], `", "`)
+		fmt.Fprintf(&sections, "\nExample: `[\"%s\"]`\n\n", example)
 	}
 	return index.String() + "\n" + sections.String()
 }
@@ -235,11 +163,26 @@ func wrapMarkdown(text string) string {
 	return done + line + "\n"
 }
 
+func TestManualIndexListsEveryFunction(t *testing.T) {
+	var got, want []string
+	for _, group := range manualIndex {
+		got = append(got, strings.Fields(group.names)...)
+	}
+	for _, s := range candidacy.Builtin().Specs() {
+		want = append(want, s.Name)
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("manualIndex (-want +got):\n%s", diff)
+	}
+}
+
 // Each function has an example that uses it, compiles and causes no warning.
 func TestManualExamplesCompile(t *testing.T) {
 	registry := candidacy.Builtin()
 	for _, s := range registry.Specs() {
-		steps := manualExamples[s.Name].chain
+		steps := manualExamples[s.Name]
 		if !slices.ContainsFunc(steps, func(step string) bool { return strings.Fields(step)[0] == s.Name }) {
 			t.Errorf("%s: manualExamples has no chain that uses it", s.Name)
 		}

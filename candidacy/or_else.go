@@ -24,9 +24,9 @@ func orElse() Spec {
 			"the next member must accept. Each refusal costs a round trip.\n\n" +
 			"A member refuses if it has no free connection. It also refuses if it is at " +
 			"capacity, is busier than byTraffic expected, and costs more than KAPPA (default 1) " +
-			"times a member with a tenth more than the farm's average load. " +
-			"If weights differ, members do not refuse because of load, " +
-			"since a canary would receive those requests. Physicals never refuse.\n\n" +
+			"times a member with a tenth more than the farm's average load. If weights differ, " +
+			"members do not refuse because of load, since a canary would receive those requests. " +
+			"Static servers never refuse.\n\n" +
 			"Put orElse after all steps that drop or reorder candidates.",
 		Source: sourceBackhand, Example: "orElse 2",
 		Make: makeOrElse,

@@ -39,7 +39,7 @@ func newAlertingMetrics() *alertingMetrics {
 	u.requests = d("backhand_farm_requests_per_second",
 		"Client requests per second to the farm"+ofAll, "farm")
 	u.errors = d("backhand_farm_errors_per_second",
-		"Requests per second with a status of 500 or above or an aborted response"+ofAll, "farm")
+		"5xx or aborted responses per second"+ofAll, "farm")
 	u.p50 = d("backhand_farm_wait_p50_seconds",
 		"Median time to the response headers"+ofAll, "farm")
 	u.p99 = d("backhand_farm_wait_p99_seconds",

@@ -52,11 +52,11 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 			"How late the node sent the beat before its latest one, in seconds, as the node "+
 				"reports it.", "node", "id"),
 		nodes: d("backhand_nodes",
-			"Known nodes and physicals, by state. One that serves several farms counts once, in "+
-				"its worst state.", "state"),
+			"Known nodes and static servers, by state. One that serves several farms counts "+
+				"once, in its worst state.", "state"),
 		memberUp: ofMember("backhand_member_up",
-			"1 if the member's state is up, else 0. A node is up if its beats arrive, its "+
-				"origin is up and it is not draining or leaving. A physical is up if it is on, up "+
+			"1 if the member's state is up, else 0. A node is up if its beats arrive, its origin "+
+				"is up and it is not draining or leaving. A static server is up if it is on, up "+
 				"and in. For both, the last connection attempt must not have failed."),
 		candidate: ofMember("backhand_member_candidate",
 			"1 if the member is a candidate for the chains of the farm's routes, else 0."),

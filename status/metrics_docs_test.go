@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -81,6 +80,11 @@ func TestMetricsPage(t *testing.T) {
 	var page strings.Builder
 	for _, section := range metricSections {
 		fmt.Fprintf(&page, "\n## %s\n\n", section.title)
+		var shared []string
+		if section.title == "Members" {
+			shared = []string{"farm", "id", "member"}
+			page.WriteString("All of these also have the labels `farm`, `id` and `member`.\n\n")
+		}
 		page.WriteString("| Metric | Type | Labels | Meaning |\n| --- | --- | --- | --- |\n")
 		belongs := regexp.MustCompile(`^backhand_(` + section.names + `)`)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -91,10 +95,15 @@ func TestMetricsPage(t *testing.T) {
 			delete(all, name)
 			var labels []string
 			for _, l := range f.GetMetric()[0].GetLabel() {
-				labels = append(labels, "`"+l.GetName()+"`")
+				if !slices.Contains(shared, l.GetName()) {
+					labels = append(labels, "`"+l.GetName()+"`")
+				}
+			}
+			if len(labels)+len(shared) != len(f.GetMetric()[0].GetLabel()) {
+				t.Errorf("%s lacks one of the labels %q", name, shared)
 			}
 			fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", name, strings.ToLower(f.GetType().String()),
-				cmp.Or(strings.Join(labels, ", "), "none"), f.GetHelp())
+				strings.Join(labels, ", "), f.GetHelp())
 		}
 	}
 	checkGeneratedPage(t, "metrics.md", page.String())

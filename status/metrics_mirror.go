@@ -27,13 +27,13 @@ func newMirrorMetrics() *mirrorMetrics {
 			"1 if the last update to the mirror target succeeded, 0 if it failed or none was "+
 				"sent yet."),
 		updateAge: d("backhand_mirror_age_seconds",
-			"Time since the mirror target last accepted an update, in seconds. Without changes, "+
-				"an empty update is sent every 10 seconds. Absent before the first success."),
+			"Seconds since the mirror target last accepted an update. Without changes, an empty "+
+				"update is sent every 10 seconds. Absent before the first success."),
 		failures: d("backhand_mirror_failures_total",
 			"Failed updates to the mirror target since it was configured."),
 		differences: d("backhand_mirror_differences",
-			"Farms and physicals that differ between the mirror target's configuration and this "+
-				"agent's."),
+			"Farms and static servers that differ between the mirror target's configuration and "+
+				"this agent's."),
 	}
 }
 

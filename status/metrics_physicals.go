@@ -31,25 +31,23 @@ func newPhysicalMetrics() *physicalMetrics {
 	}
 	return &physicalMetrics{
 		memberOff: ofMember("backhand_member_off",
-			"1 if the physical was manually taken out of service, else 0. Physicals only."),
+			"1 if the static server was manually taken out of service, else 0."),
 		memberDrain: ofMember("backhand_member_drain",
-			"1 if the physical is draining and receives only its sticky sessions, else 0. "+
-				"Physicals only."),
+			"1 if the static server is draining and receives only its sticky sessions, else 0."),
 		memberDown: ofMember("backhand_member_down",
-			"1 if an operator, a script or a health check marked the physical down, else 0. "+
-				"Physicals only."),
+			"1 if an operator, a script or a health check marked the static server down, else 0."),
 		statsOverdue: ofMember("backhand_member_out",
-			"1 if the physical's pushed statistics are overdue, else 0. Physicals only."),
+			"1 if the static server's pushed statistics are overdue, else 0."),
 		updateAge: ofMember("backhand_member_update_age_seconds",
-			"Time since the physical's statistics were last pushed, in seconds. Absent before "+
-				"the first push."),
+			"Seconds since the static server's statistics were last pushed. Absent before the "+
+				"first push."),
 		stat: ofMember("backhand_member_stat",
 			"Value of a statistic pushed for the member, by name.", "stat"),
 		statsOmitted: d("backhand_stats_omitted",
 			"Pushed statistics that have no series because there are too many."),
 		farmOff: d("backhand_farm_off",
 			"1 if the farm was manually taken out of service, else 0. Only for farms that have "+
-				"physicals, a forward or a state that was set.", "farm"),
+				"static servers, a forward or a state that was set.", "farm"),
 		farmDown: d("backhand_farm_down",
 			"1 if the farm was marked down, else 0. For the same farms as backhand_farm_off.",
 			"farm"),

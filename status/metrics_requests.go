@@ -109,27 +109,25 @@ func newRequestMetrics() *requestMetrics {
 	}
 	s := &requestMetrics{
 		requests: counter("backhand_requests_total",
-			"Completed requests, by route, farm and status class. The class is none if the "+
-				"client disconnected before the response.", "route", "farm", "code"),
+			"Completed requests. The code is none if the client disconnected before the response.", "route", "farm", "code"),
 		decisions: counter("backhand_decision_total",
-			"Requests by route and by the last member chosen for them.", "route", "member"),
+			"Requests by the last member chosen for them.", "route", "member"),
 		emptyChain: counter("backhand_chain_empty_total",
-			"Requests for which the route's chain selected no member, by the action taken: "+
-				"forward, self, any, down, 503 or none.", "route", "action"),
+			"Requests for which the chain selected no member, by action: forward, self, any, "+
+				"down, 503 or none.", "route", "action"),
 		localResponses: counter("backhand_answered_total",
 			"Requests that the agent responded to itself or that ended in an error, by reason. "+
-				"Examples are client errors, rejected hops and unreachable members. Requests "+
-				"for the status page have reason=status.", "reason"),
+				"Status page requests have reason=status.", "reason"),
 		attempts: counter("backhand_attempts_total",
 			"Attempts to send a request to a member, including retries.", "route"),
 		refusals: counter("backhand_refusals_total",
 			"Attempts that a member rejected without contacting its origin.", "route"),
 		unsignedResponses: counter("backhand_unproved_total",
-			"Responses from agents whose load report or rejection was ignored because it had no "+
+			"Responses from agents whose load report or rejection was ignored for lack of a "+
 				"valid signature.", "route"),
 		hedges: counter("backhand_hedges_total",
-			"Hedged requests, which were also sent to a second member because the first was "+
-				"slow. The result is won if the second response was used, else lost.",
+			"Slow requests that were also sent to a second member. The result is won if the "+
+				"second response was used, else lost.",
 			"route", "result"),
 		holds: counter("backhand_holds_total",
 			"Requests that found no usable member on a route with hold, by result: released, "+
@@ -142,10 +140,10 @@ func newRequestMetrics() *requestMetrics {
 				"moved if the named member did not take the request, or the reason for ignoring the "+
 				"cookie.", "result"),
 		duration: histogram("backhand_request_duration_seconds",
-			"Time from the request headers to the last byte of the response, in seconds."),
+			"Seconds from the request headers to the end of the response."),
 		timeToHeaders: histogram("backhand_request_wait_seconds",
-			"Time from the request headers to the response headers, in seconds. Excludes "+
-				"requests without a response."),
+			"Seconds from the request headers to the response headers. Excludes requests without "+
+				"a response."),
 		memberNames: map[string]bool{},
 	}
 	s.routes.Store(&map[routeKey]*routeMetrics{})

@@ -106,7 +106,7 @@ func (c *cluster) build() (err error) {
 			return err
 		}
 	}
-	c.load = newLoadGenerator(max(1, c.opt.Rate), c.url("/"), c.url("/auto/"), c.url(reportsPath))
+	c.load = newLoadGenerator(max(1, c.opt.Rate), c.url("/"), c.url("/classic/"), c.url(reportsPath))
 	return nil
 }
 
@@ -171,13 +171,13 @@ address = "%[3]s:%[4]s"
 	if i == 0 {
 		text += `
 [[route]]
-path  = "/" # uses the example chain from mod_backhand
+path  = "/" # no chain, so the default (auto) applies; this node also serves requests
 farm  = "web"
-chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
 
 [[route]]
-path  = "/auto/" # no chain, so the default (auto) applies; this node also serves requests
+path  = "/classic/" # uses the example chain from mod_backhand
 farm  = "web"
+chain = ["removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"]
 ` + reportsRoute
 	}
 	return text

@@ -35,7 +35,7 @@ func TestDemo(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, &out)
 	}
 	for _, want := range []string{
-		`status page +http://127\.0\.0\.1:\d+/backhand/`, `classic chain +http`, `default chain +http`, `curl http`, `static servers +http`, `served in 2s:.* app01 +\d+  app02 +\d+ `, `curl 'http://127\.0\.0\.1:\d+/athena/balance\?reports'`,
+		`status page +http://127\.0\.0\.1:\d+/backhand/`, `classic chain +http://[\d.:]+/classic/ `, `default chain +http://[\d.:]+/ `, `curl http`, `static servers +http`, `served in 2s:.* app01 +\d+  app02 +\d+ `, `curl 'http://127\.0\.0\.1:\d+/athena/balance\?reports'`,
 		`total: \d+ requests served by [567] members, 0 failed`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {

@@ -20,8 +20,8 @@ func (c *cluster) printIntro() {
 %s is the load balancer.
 
   status page    %s
-  classic chain  %s        (removeSelf, byAge 6, byRandom, byLogWindow, byLoad)
-  default chain  %s   (auto: uses the load reported in responses)
+  default chain  %s           (auto: uses the load reported in responses)
+  classic chain  %s   (removeSelf, byAge 6, byRandom, byLogWindow, byLoad)
   static servers %[10]s   (%[11]s run no agent and push their load)
 
 Try:
@@ -37,7 +37,7 @@ Every agent serves the Athena API and shares updates with the others:
   curl '%[12]s/status/phys?g=%[14]s'             # show pushed statistics
   curl '%[13]s/update/phys?h=%[15]s,state=off'     # disable a server (state=on enables it)
 
-`, len(demoNodes), demoNodes[0].name, c.url("/backhand/"), c.url("/"), c.url("/auto/"), c.url("/backhand/view.json"),
+`, len(demoNodes), demoNodes[0].name, c.url("/backhand/"), c.url("/"), c.url("/classic/"), c.url("/backhand/view.json"),
 		c.configPath(demoNodes[0].name), c.configPath(demoNodes[1].name), commandName(),
 		c.url(reportsPath), strings.Join(serverNames(), " and "), c.athenaURL(0), c.athenaURL(1), reportsFarm, serverNames()[0])
 }

@@ -19,14 +19,13 @@ const maxBalanceCount = 64
 func balanceCommand() *cli.Command {
 	return &cli.Command{
 		Name: "balance", Usage: "ask the Athena API which member of a farm to use", ArgsUsage: "FARM...",
-		Description: "Prints one line per farm, in the order given, with the chosen member. With " +
-			"-n the line has several members, best first, separated by spaces. Each choice " +
-			"counts as an assignment, so the caller is expected to use the member. Optionally, " +
-			"report the end of the work with 'backhand balance FARM --done MEMBER'.\n\n" +
+		Description: "Prints the chosen member on one line per farm, in the order given. With " +
+			"-n, a line has several members, best first, separated by spaces. Each choice counts " +
+			"as an assignment. Optionally, report the end of the work with 'backhand balance " +
+			"FARM --done MEMBER'.\n\n" +
 			"The engine is the Athena API ([athena]) of an agent on this or another host. Nodes " +
-			"choose their own names, so a script that passes a name to a command such as ssh " +
-			"must make sure that it is not read as an option. See " +
-			"contrib/examples/athena/job.sh.\n\n" +
+			"choose their own names, so make sure that a command such as ssh cannot read one as " +
+			"an option. See contrib/examples/athena/job.sh.\n\n" +
 			"Exit codes: 0 every line has a member; 1 a farm has no eligible member (its line is " +
 			"empty, and the reason goes to standard error) or the engine does not respond; 2 " +
 			"usage error.",

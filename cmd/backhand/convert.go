@@ -16,10 +16,10 @@ import (
 func convertCommand() *cli.Command {
 	return &cli.Command{
 		Name: "convert", Usage: "convert an Apache, nginx or HAProxy configuration", ArgsUsage: "FILE",
-		Description: "Prints a backhand configuration, with the source directive in a comment " +
-			"next to each line. All other directives are listed at the end. Those that were not " +
-			"converted, or were converted with a difference, are also reported on standard " +
-			"error. Included files are read, and no file is changed. Use - as FILE for standard input.",
+		Description: "Prints a backhand configuration, with each line's source directive in a " +
+			"comment, and all other directives at the end. Unconverted directives and " +
+			"differences are also reported on standard error. Included files are read, and no " +
+			"file is changed. Use - as FILE for standard input.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{
 				Name:  "from",

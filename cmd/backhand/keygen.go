@@ -26,9 +26,9 @@ func keygenCommand() *cli.Command {
 		Description: "Keys authenticate beats (heartbeats) and hops (requests forwarded between " +
 			"agents). All hosts of a cluster need the same keys, in the file named by " +
 			"gossip.keys. A running agent reloads that file when it changes.\n\n" +
-			"Without FILE, prints one line for a key file. With FILE, creates the key file with " +
-			"key 1 or, if it already has keys, appends the next key, marked receive-only. The " +
-			"rollout steps are printed on standard error.",
+			"Without FILE, prints one line for a key file. With FILE, creates it with key 1, or " +
+			"appends the next key, marked receive-only. The rollout steps are printed on " +
+			"standard error.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{
 				Name: "number", Value: 1,

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/urfave/cli/v2"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate contrib/docs/commands.md")
@@ -34,24 +36,62 @@ func TestPageOfCommandsMatchesHelp(t *testing.T) {
 
 func pageOfCommands() string {
 	overview, rest := markdown(programDescription)+"\n| Topic | Commands |\n| --- | --- |\n", ""
-	cell := strings.NewReplacer("|", `\|`).Replace
+	shared := findSharedFlags()
 	for _, t := range commandGroups() {
 		var links []string
 		rest += "\n## " + t.title + "\n"
 		for _, cmd := range t.commands {
 			links = append(links, fmt.Sprintf("[%s](#%[1]s)", cmd.Name))
-			summary := wrapMarkdown(fmt.Sprintf("`%s`: %s.", synopsis(cmd), inline(cmd.Usage)))
+			summary := wrapMarkdown(fmt.Sprintf("`%s`: %s.", synopsis(cmd), inline(cmd.Usage)), "")
 			rest += fmt.Sprintf("\n### %s\n\n%s\n%s", cmd.Name, summary, markdown(cmd.Description))
-			if len(cmd.Flags) > 0 {
-				rest += "\n| Flag | Description |\n| --- | --- |\n"
-			}
-			for _, f := range cmd.Flags {
-				rest += fmt.Sprintf("| `%s` | %s |\n", cell(flagSynopsis(f)), cell(inline(flagDescription(f))))
-			}
+			rest += listFlags(cmd.Flags, shared)
 		}
 		overview += fmt.Sprintf("| %s | %s |\n", t.title, strings.Join(links, ", "))
 	}
-	return overview + rest
+	return overview + "\n## Shared flags\n\nEach command lists those that it accepts.\n\n" +
+		strings.Join(shared, "") + rest
+}
+
+// findSharedFlags returns the list items of the flags that three or more commands have in common.
+func findSharedFlags() (items []string) {
+	uses := map[string]int{}
+	for _, t := range commandGroups() {
+		for _, cmd := range t.commands {
+			for _, f := range cmd.Flags {
+				item := formatFlagItem(f)
+				if uses[item]++; uses[item] == 3 {
+					items = append(items, item)
+				}
+			}
+		}
+	}
+	slices.Sort(items)
+	return items
+}
+
+// listFlags describes a command's own flags, and only names the shared ones.
+func listFlags(flags []cli.Flag, shared []string) string {
+	var list string
+	var names []string
+	for _, f := range flags {
+		if item := formatFlagItem(f); slices.Contains(shared, item) {
+			names = append(names, "`"+withDashes(f.Names()[0])+"`")
+		} else {
+			list += item
+		}
+	}
+	if names != nil {
+		list += wrapMarkdown("- [Shared](#shared-flags): "+strings.Join(names, ", "), "  ") + "\n"
+	}
+	if list == "" {
+		return ""
+	}
+	return "\n" + list
+}
+
+func formatFlagItem(f cli.Flag) string {
+	item := fmt.Sprintf("- `%s`: %s", flagSynopsis(f), inline(flagDescription(f)))
+	return wrapMarkdown(item, "  ") + "\n"
 }
 
 func markdown(description string) (text string) {
@@ -59,7 +99,7 @@ func markdown(description string) (text string) {
 		if p.verbatim {
 			text += "\n```\n" + p.text + "\n```\n"
 		} else {
-			text += "\n" + wrapMarkdown(inline(p.text)) + "\n"
+			text += "\n" + wrapMarkdown(inline(p.text), "") + "\n"
 		}
 	}
 	return text
@@ -69,12 +109,14 @@ func markdown(description string) (text string) {
 // that would start a list at the beginning of a line.
 var markdownWord = regexp.MustCompile("(?:`[^`]*`|\\S)+(?: (?:[-+]|\\d+[.)]) \\S+)*")
 
-// wrapMarkdown wraps a paragraph at 100 columns.
-func wrapMarkdown(text string) string {
+// wrapMarkdown wraps a paragraph at 100 columns, and indents all lines but the first.
+func wrapMarkdown(text, indent string) string {
 	var lines []string
 	for _, word := range markdownWord.FindAllString(text, -1) {
 		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < 100 {
 			lines[last] += " " + word
+		} else if last >= 0 {
+			lines = append(lines, indent+word)
 		} else {
 			lines = append(lines, word)
 		}

@@ -14,12 +14,11 @@ func mirrorCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "mirror",
 		Usage: "send the local agent's Athena state to other engines now", ArgsUsage: "[URL...]",
-		Description: "Sends the states of all farms and physicals (static servers), and the " +
-			"statistics pushed to the local agent, to the engine of each [[mirror]] or to the " +
-			"given URLs, such as http://10.58.4.2:4446/athena. Prints the differences between " +
-			"the local and the remote configuration. The agent also does this automatically for " +
-			"each [[mirror]], every few seconds. No token is sent to a URL that is not in the " +
-			"configuration file.\n\n" +
+		Description: "Sends the states of all farms and static servers, and the statistics " +
+			"pushed to the local agent, to the engine of each [[mirror]] or to the given URLs, " +
+			"such as http://10.58.4.2:4446/athena. Prints how their configurations differ. The " +
+			"agent also updates each [[mirror]] automatically. No token is sent to a URL that is " +
+			"not in the configuration file.\n\n" +
 			"Exit codes: 0 all engines were updated; 1 an engine was unreachable or rejected the " +
 			"update; 2 usage error.",
 		Flags:  agentClientFlags(jsonFlag()),

@@ -30,12 +30,11 @@ func monitorCommand() *cli.Command {
 		Name: monitorCommandName, Usage: "check farms as a Nagios plugin", ArgsUsage: "[FARM...]",
 		Description: "Queries an engine for the given farms, or for all farms. Prints a summary " +
 			"line with performance data, then one line per problem.\n\n" +
-			"A member counts as sick if it is down, is out (its statistics have stopped), or is " +
-			"ineligible for another reason. Members that are off or draining do not count, nor " +
-			"do members of a farm that is off. A farm is critical if it is down or has no " +
-			"eligible member, unless all its members are off or draining. A node that has been " +
-			"dead for an hour leaves the farm and no longer raises an alert. A physical (static " +
-			"server) stays.\n\n" +
+			"A member is sick if it is down, out (its statistics have stopped) or otherwise " +
+			"ineligible. Members that are off or draining do not count, nor do members of a farm " +
+			"that is off. A farm is critical if it is down or has no eligible member, unless all " +
+			"its members are off or draining. A dead node, unlike a static server, leaves the " +
+			"farm after an hour and stops raising alerts.\n\n" +
 			"Exit codes: 0 OK; 1 WARNING; 2 CRITICAL; 3 UNKNOWN (the engine does not respond, or " +
 			"usage error).",
 		Flags: athenaFlagsWithConfig(longConfigFlag(), // -c means --critical in Nagios plugins

@@ -35,9 +35,8 @@ func sendCommand() *cli.Command {
 		Usage:     "push statistics to an engine from a host without an agent",
 		ArgsUsage: "[NAME=VALUE...]",
 		Description: "Measures this host's load1, cpu (CPU utilization, 0 to 1) and mem_used " +
-			"(fraction of memory in use, 0 to 1), and pushes them as statistics of the physical " +
-			"(static server) with this host's name. It pushes once or, with --every, until it " +
-			"gets a signal, so it can run as a service.\n\n" +
+			"(fraction of memory in use, 0 to 1), and pushes them as statistics of the static " +
+			"server with this host's name. With --every, it can run as a service.\n\n" +
 			"Add custom statistics as NAME=VALUE arguments, or with a --command that prints one " +
 			"per line: 'queue=3' or 'queue 3'. Values are non-negative numbers. A chain uses " +
 			"them as in byStat stat.queue. Arguments override the command's output, which " +

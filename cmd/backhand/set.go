@@ -19,8 +19,8 @@ func setCommand() *cli.Command {
 		ArgsUsage: "NAME on|off|drain|up|down",
 		Description: "Sends the new state to an engine, which passes it on to all agents. on and " +
 			"off are administrative states: monitoring does not alert on off. drain is like off, " +
-			"but a physical (static server) keeps its sticky sessions. up and down set the " +
-			"health. In NAME, * matches any characters.\n\n" +
+			"but a static server keeps its sticky sessions. up and down set the health. In NAME, " +
+			"* matches any characters.\n\n" +
 			"For a node, drain and on work like 'backhand drain' and 'backhand undrain', unless " +
 			"--engine or BACKHAND_ENGINE is set.",
 		Flags: athenaFlags(

@@ -35,13 +35,13 @@ func setupCommand() *cli.Command {
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
 			"asks for the host's role, unless you give --balancer, --origin or --announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
-			"With --announce, the web server keeps its port and its configuration. The agent only " +
-			"reports the host's load, and load balancers connect to the web server directly.\n\n" +
+			"With --announce, the web server is not changed, and load balancers connect to it " +
+			"directly.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
 			"of --origin. HTTPS sites with certificates from certbot move too. It applies the " +
-			"changes only with --move or after you type \"yes\". It first adds the new ports, " +
-			"then starts the agent, then hands ports 80 and 443 to the agent. If a step fails, " +
-			"all changes are rolled back. If it cannot keep HTTPS working, it changes nothing.",
+			"changes only with --move or after you type \"yes\". It adds the new ports, starts " +
+			"the agent, then hands it ports 80 and 443. If a step fails, all changes are rolled " +
+			"back. If it cannot keep HTTPS working, it changes nothing.",
 		Flags: []cli.Flag{
 			configFlag(),
 			&cli.BoolFlag{Name: "balancer", Usage: "make this host a load balancer"},
