@@ -149,6 +149,10 @@ func TestByTraffic(t *testing.T) {
 			cluster: "physical a capacity=8 outstanding=4\nphysical b capacity=4 outstanding=3", want: "a b",
 		},
 		{
+			name:    "a larger member with more requests wins even if it is listed last",
+			cluster: "physical a capacity=4 outstanding=3\nphysical b capacity=8 outstanding=4", want: "b a",
+		},
+		{
 			name:    "capacity counts when weights are equal",
 			cluster: "physical a capacity=4 weight=2 outstanding=4\nphysical b capacity=2 weight=2 outstanding=3", want: "a b",
 		},

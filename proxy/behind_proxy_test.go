@@ -62,6 +62,18 @@ func TestStatusPageChecksClientHeader(t *testing.T) {
 	})
 }
 
+func TestStatusPageNeedsTheProxyToBeAllowedToo(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.agent("front", frontAddr, &Site{
+			StatusPath: "/backhand/", Status: named("page"), StatusAllow: networks("203.0.113.0/24"),
+			Trusted: networks(clientAddr + "/32"), ClientHeader: "X-Client",
+		})
+		if got := l.get("/backhand/", "X-Client: 203.0.113.9").StatusCode; got != 403 {
+			t.Errorf("an allowed client behind a proxy that is not allowed got %d, want 403", got)
+		}
+	})
+}
+
 func TestDisconnectCancelsLastRequest(t *testing.T) {
 	for _, version := range []string{"HTTP/1.0", "HTTP/1.1\r\nConnection: close"} {
 		for _, path := range []string{"/slow", "/events"} {

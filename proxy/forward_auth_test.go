@@ -389,6 +389,23 @@ func TestForwardAuthWithOtherRoutes(t *testing.T) {
 	})
 }
 
+func TestForwardAuthAsksEachDifferentService(t *testing.T) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+		lenient := l.forwardAuth()
+		lenient.Target = "/anyone"
+		h.SetSite(l.siteWithAuth(l.forwardAuth(),
+			Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}", Rules: Rules{ForwardAuth: lenient}}))
+		s.respondWith(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != lenient.Target {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		})
+		if got, asked := l.get("/old/x").StatusCode, len(s.takeRequests()); got != 403 || asked != 2 {
+			t.Errorf("got %d after %d subrequests, want 403 after 2", got, asked)
+		}
+	})
+}
+
 func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := l.addAuthService()

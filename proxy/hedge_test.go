@@ -180,6 +180,7 @@ func TestHedgeWinner(t *testing.T) {
 		want          string
 	}{
 		{"the copy wins", does{forEver, 200}, does{20 * ms, 200}, "200 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
+		{"the copy's 304 wins", does{forEver, 200}, does{20 * ms, 304}, "304 m1 after 120ms, won, 2 attempts, failed 1 0, cancelled 1 0"},
 		{"the copy's 404 waits", does{900 * ms, 200}, does{20 * ms, 404}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
 		{"the copy's 302 waits", does{900 * ms, 200}, does{20 * ms, 302}, "200 m0 after 900ms, lost, 2 attempts, failed 0 0, cancelled 0 0"},
 		{"the copy's 404 replaces a 500", does{900 * ms, 500}, does{20 * ms, 404}, "404 m1 after 900ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
@@ -201,7 +202,7 @@ func TestHedgeWinner(t *testing.T) {
 				a, b := l.liveOf("web", "m0"), l.liveOf("web", "m1")
 				got := fmt.Sprintf("%d %s after %v, %s, %d attempts, failed %d %d, cancelled %d %d", r.StatusCode, o.Member.Name, o.Took.Round(ms), o.Hedge,
 					o.Attempts, a.Failed(), b.Failed(), m[0].cancelled.Load(), m[1].cancelled.Load())
-				if got != tc.want || r.StatusCode != 504 && r.body != o.Member.Name || a.Outstanding() != 0 || b.Outstanding() != 0 {
+				if got != tc.want || r.StatusCode != 504 && r.StatusCode != 304 && r.body != o.Member.Name || a.Outstanding() != 0 || b.Outstanding() != 0 {
 					t.Errorf("got %s\nwant %s\nbody %q, %d and %d requests in flight", got, tc.want, r.body, a.Outstanding(), b.Outstanding())
 				}
 			})

@@ -303,6 +303,19 @@ func TestHoldSeesReload(t *testing.T) {
 	}
 }
 
+func TestHoldAppliesNewBodyLimitToChunkedBody(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		f := newHoldFarm(l, "static")
+		done := f.start(request("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
+		f.wantHeld(1)
+		f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("shuffle"), Rules: Rules{MaxBody: 5}})})
+		l.serve(heldOrigin, http.HandlerFunc(countBody))
+		if res := <-done; res.StatusCode != 413 {
+			t.Errorf("got %d %q, want 413", res.StatusCode, res.body)
+		}
+	})
+}
+
 func TestHoldIsBounded(t *testing.T) {
 	for _, room := range []Room{{Conns: 6}, {Memory: 16 * 3 * (waitingRequestSize + 1000)}} {
 		inLab(t, func(t *testing.T, l *lab) {

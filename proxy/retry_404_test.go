@@ -75,6 +75,7 @@ func (f *versionFarm) handler(name, response string) http.HandlerFunc {
 		case "closes":
 			panic(http.ErrAbortHandler)
 		case "big":
+			w.Header().Set("Content-Encoding", "gzip")
 			body = strings.Repeat("x", 2<<20)
 		default:
 			_, _ = fmt.Sscan(response, &status)
@@ -136,6 +137,9 @@ func TestRetry404(t *testing.T) {
 				}
 				if cookie := res.Header.Get("Set-Cookie"); cookie != "app="+o.Member.Name {
 					t.Errorf("%s, %s: cookie %q from %s", tt.name, kind, cookie, o.Member.Name)
+				}
+				if encoding := res.Header.Get("Content-Encoding"); encoding != "" {
+					t.Errorf("%s, %s: Content-Encoding %q outlasts its body", tt.name, kind, encoding)
 				}
 				for i := range f.origins {
 					if n := l.liveOf("web", fmt.Sprint("m", i)).Outstanding(); n != 0 {

@@ -175,6 +175,16 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 	}
 }
 
+func TestRefusedRequestDoesNotMoveToSideWithoutShare(t *testing.T) {
+	inSplitLab(t, Route{Split: Split{"a": 100, "b": 0}}, plainChain, func(t *testing.T, s *splitLab) {
+		time.Sleep(time.Second) // lets the servers start
+		_ = s.servers["a"].Close()
+		if got := s.get("/"); got.StatusCode != 502 {
+			t.Errorf("got %d %q, want 502", got.StatusCode, got.body)
+		}
+	})
+}
+
 func TestSideDoesNotHideErrorsOfAnother(t *testing.T) {
 	r := Route{Split: Split{"a": 50, "b": 50}, RetryOn: []int{503}}
 	inSplitLab(t, r, plainChain, func(t *testing.T, s *splitLab) { s.wantFarm("b", "/fail/b", s.clientOf("b")) })

@@ -23,6 +23,7 @@ func TestAnswerBodyErrors(t *testing.T) {
 		"body = 'a'\npath = '/'\nfarm = 'web'":                         "only to a fixed response",
 		"body = 'a'\nanswer = 301\nredirect = 'https://a.test'":        "only to a fixed response",
 		"body = 'a'\nanswer = 204":                                     "status 204 has no body",
+		"body = 'a'\nanswer = 205":                                     "status 205 has no body",
 		"body = 1\nanswer = 200":                                       "use a string",
 		"content_type = 'text/html'\nanswer = 200":                     "requires route.body",
 		"content_type = 'json'\nanswer = 200\nbody = 'a'":              "use a media type",

@@ -38,6 +38,39 @@ func TestCapacityIsLearnedFromResponseTimes(t *testing.T) {
 	}
 }
 
+func TestLearnedCapacityIsKeptUntilTheGuessChanges(t *testing.T) {
+	m, now := learningMeter(4), 0.0
+	for range 40 {
+		now = serve(m, serve(m, now, 0.1), 0.1, 0.2, 0.3, 0.4)
+	}
+	for _, step := range []struct{ guess, want float64 }{{4, 1}, {8, 8}} {
+		m.Configure(MeterOptions{Slots: step.guess, Learn: true}, at(now))
+		if got := read(m, at(now)).Slots; got != step.want {
+			t.Errorf("with the guess %v, capacity is %v, want %v", step.guess, got, step.want)
+		}
+	}
+}
+
+// The origin takes 0.1 s for every request. The rest of the time is spent waiting for the client.
+func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
+	m, now := learningMeter(4), 0.0
+	for range 40 {
+		now = serve(m, now, 0.1)
+		all, _ := admit(m, at(now), 1, 4)
+		for i := range all {
+			all[i].Rest(at(now + 0.1))
+		}
+		now += 0.3
+		for i := range all {
+			all[i].Work(at(now))
+			all[i].End(at(now), Completed, 0, false)
+		}
+	}
+	if got := read(m, at(now)).Slots; got != 4 {
+		t.Errorf("capacity is %v, want 4", got)
+	}
+}
+
 // Cold workers are slow while many requests are active, but those requests overtake each other.
 func TestSlownessIsNotLearnedAsLowCapacity(t *testing.T) {
 	for overtaken, want := range map[float64]float64{0: 1, 3: 4} {

@@ -158,3 +158,17 @@ func TestPriorOfMu(t *testing.T) {
 		})
 	}
 }
+
+func TestErrorsOfPinnedRequestsDoNotMakeAnOutlier(t *testing.T) {
+	for _, pinned := range []bool{false, true} {
+		m := NewMeter(4, at(0))
+		for range 20 {
+			var r Metered
+			m.Admit(&r, at(0), Job{Limit: 1, Pinned: pinned})
+			r.End(at(0), Failed, 0, false)
+		}
+		if got := read(m, at(1)).Outlier; got == pinned {
+			t.Errorf("pinned %v: Outlier is %v, want %v", pinned, got, !pinned)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -109,6 +110,24 @@ func TestWaitPollsEveryAuthoritativeServer(t *testing.T) {
 	if queries.Load() < 2 {
 		t.Error("Wait returned before the second server had the record")
 	}
+}
+
+// A listed server that does not serve the zone responds with a referral, and never has the record.
+func TestWaitIgnoresServerThatIsNotAuthoritative(t *testing.T) {
+	t.Parallel()
+	s, _ := newSolver(t, append(dnstest.Zone("example.test.", "127.0.0.1", "127.0.0.2"), testTXT)...)
+	conn, err := net.ListenPacket("udp", "127.0.0.2:"+s.Port)
+	must(t, err)
+	started := make(chan struct{})
+	lame := &dns.Server{
+		PacketConn: conn, NotifyStartedFunc: func() { close(started) },
+		Handler: dns.HandlerFunc(func(w dns.ResponseWriter, req *dns.Msg) { _ = w.WriteMsg(new(dns.Msg).SetReply(req)) }),
+	}
+	go func() { _ = lame.ActivateAndServe() }()
+	<-started
+	t.Cleanup(func() { _ = lame.Shutdown() })
+	s.PropagationTimeout = time.Millisecond
+	must(t, s.Wait(t.Context(), testRecord))
 }
 
 func TestWaitWithUnresponsiveServers(t *testing.T) {

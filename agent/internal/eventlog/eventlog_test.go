@@ -206,6 +206,20 @@ func TestStoreHoldsTwelveHoursOfFlapping(t *testing.T) {
 	}
 }
 
+func TestOperatorActionOutlastsOtherEvents(t *testing.T) {
+	s, action := newStore(""), event(1, "split", 0, 0)
+	action.Who = "ann@lb"
+	s.Put(action)
+	for i := range 20 {
+		e := event(uint64(2+i), "down", i, i+1)
+		e.Why = strings.Repeat("x", maxStoredBytes/16)
+		s.Put(e)
+	}
+	if first, second := s.records[0].id, s.records[1].id; first != 1 || second == 2 {
+		t.Errorf("the oldest events are %d and %d, want 1 to be kept and 2 to be dropped", first, second)
+	}
+}
+
 func TestFileIsBounded(t *testing.T) {
 	storeTest(t, func(t *testing.T, dir string) {
 		s, e := newStore(dir), event(1, "down", 0, -1)

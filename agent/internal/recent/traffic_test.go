@@ -215,3 +215,30 @@ func TestNewLeaderEntersAFullTable(t *testing.T) {
 		t.Errorf("counted %d of 200 requests", got)
 	}
 }
+
+// Keys that were busy in an expired minute, and are now rare, must make room for several new ones.
+func TestFormerLeadersLoseTheirPriority(t *testing.T) {
+	paths := &table{seed: maphash.MakeSeed()}
+	var keys [][]byte // all of one set
+	for i := 1; len(keys) < setSize+4; i++ {
+		if key := []byte(letters(i)); maphash.Bytes(paths.seed, key)%numSets == 0 {
+			keys = append(keys, key)
+		}
+	}
+	former, current := keys[:setSize], keys[setSize:]
+	for i, key := range former {
+		paths.add(key, 0, counts{requests: uint32(1000 * (i + 1))})
+		paths.add(key, 1, counts{requests: 1})
+	}
+	paths.clearMinute(0)
+	for range 100 {
+		for _, key := range current {
+			paths.add(key, 1, counts{requests: 1})
+		}
+	}
+	for _, key := range current {
+		if got := findRow(paths.rows([]int{1}), string(key)).Requests; got != 100 {
+			t.Errorf("%s: counted %d of 100 requests", key, got)
+		}
+	}
+}

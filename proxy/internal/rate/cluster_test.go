@@ -328,6 +328,22 @@ func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
 	}
 }
 
+// A late report of a sender's previous record must not make its current record seem new again.
+func TestReportOfAnEarlierRecordIsIgnored(t *testing.T) {
+	s := newSimulation(t, 1, time.Hour, 20)
+	a, client := s.agents[0], AddrClient(clientNumber(0))
+	current, earlier := span{900 * ms, 3}, span{100 * ms, 8}
+	for _, total := range []span{current, earlier, current} {
+		n := note{1, time.Second, []report{{a.sharedID(client), total, total}}}
+		if err := a.table.Cluster.Receive(n.encode(1, newIDCipher(a.Secret(1))), a, s.now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := a.Remaining(a.Peek(client, s.now())); got != 17 {
+		t.Errorf("%d requests are left, want 17", got)
+	}
+}
+
 func TestRestartsAndUpgradesCountEachRequestOnce(t *testing.T) {
 	for _, isUpgrade := range []bool{false, true} {
 		s := newSimulation(t, 1, time.Hour, 20)
