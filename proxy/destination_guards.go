@@ -386,7 +386,12 @@ func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 	var buf [4]*route
 	s, own := a.site, a.routing.terminal()
 	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
-		if p, access := s.findProtected(buf[:], a.search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
+		// A rule for /admin on this farm covers /admin/reports, even if that URL goes to another farm.
+		search := a.search
+		if own.rewrites() {
+			search.farm = d.farm
+		}
+		if p, access := s.findProtected(buf[:], search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
 			guards = p.appendGuards(guards, access)
 		}
 	}

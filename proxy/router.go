@@ -126,6 +126,7 @@ type routeSearch struct {
 	host string
 	req  *when.Request     // matches sets its Path; nil if no route has a condition
 	skip func(*route) bool // reports whether to ignore a route; may be nil
+	farm string            // unless it is "", routes that lead to other farms are ignored
 
 	path         string // one interpretation of the request's path
 	pathNoParams string // the same without path parameters
@@ -271,7 +272,9 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 }
 
 // selects reports whether r matches and is not skipped.
-func (s *routeSearch) selects(r *route) bool { return r.matches(s) && (s.skip == nil || !s.skip(r)) }
+func (s *routeSearch) selects(r *route) bool {
+	return r.matches(s) && (s.skip == nil || !s.skip(r)) && (s.farm == "" || r.Farm == "" || r.hasFarm(s.farm))
+}
 
 // hasException reports whether an earlier conditional route for the same path overrides a deny
 // rule.
