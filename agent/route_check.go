@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -54,7 +55,7 @@ func acceptsClients(cfg *config.Config) bool {
 // that have members now but would have none. The latter need a running agent, of any version.
 func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
 	if reason := servesNothingReason(cfg); reason != "" {
-		warnings = append(warnings, reason)
+		warnings = append(warnings, cfg.Path+": "+reason)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -62,7 +63,7 @@ func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warning
 		warnings = append(warnings, lostMemberWarnings(cfg, &view)...)
 	}
 	for i, text := range warnings {
-		warnings[i] = cfg.Hide(cfg.Path + ": " + text)
+		warnings[i] = cfg.Hide(text)
 	}
 	return warnings
 }
@@ -129,8 +130,8 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 			if nearest := spelling.Nearest(farm, names); nearest != "" {
 				remedy = fmt.Sprintf("did you mean %q?", nearest)
 			}
-			warnings = append(warnings, fmt.Sprintf("route %s names farm %q, which "+
-				"would have no members: %s", labels[i], farm, remedy))
+			warnings = append(warnings, fmt.Sprintf("%s: route %s names farm %q, which "+
+				"would have no members: %s", cmp.Or(r.Source, cfg.Path), labels[i], farm, remedy))
 		}
 	}
 	return warnings

@@ -131,7 +131,7 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 func describeRoute(cfg *config.Config, r config.Route) string {
 	local := fmt.Sprint(len(r.Listen) > 0, r.Users != "", r.Allow != nil, r.Deny != nil)
 	r.Name, r.Host, r.InheritedFarms, r.Listen, r.Users, r.Allow, r.Deny = "", nil, nil, nil, "", nil, nil
-	r.Files, r.Body = slices.Sorted(slices.Values(r.Files)), cfg.Hide(r.Body)
+	r.Files, r.Body, r.Source = slices.Sorted(slices.Values(r.Files)), cfg.Hide(r.Body), ""
 	return string(appendSettings([]byte(local), cfg, reflect.ValueOf(r)))
 }
 

@@ -76,6 +76,15 @@ func TestRouteTableIgnoresOnlyLocalDifferences(t *testing.T) {
 	}
 }
 
+func TestRouteTableIgnoresTheFileOfARoute(t *testing.T) {
+	t.Parallel()
+	files := map[string]string{"site.toml": "# a site\n[[route]]\npath = '/'\nfarm = 'web'\n"}
+	included := routeTable(loadText(t, "include = ['{dir}/*.toml']\n{head}\n", files))
+	if whole := routeTable(loadText(t, withRoutes("{path='/', farm='web'}"), nil)); whole == nil || !reflect.DeepEqual(included, whole) {
+		t.Errorf("got %+v with an included file, want %+v", included, whole)
+	}
+}
+
 func TestRouteDriftAcrossTwoAgents(t *testing.T) {
 	t.Parallel()
 	const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '100ms'\n"
