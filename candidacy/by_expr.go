@@ -75,10 +75,11 @@ func (e *expression) precomputeMode() Ahead {
 }
 
 // causesHerding reports whether all nodes would compute the same sort key. A local variable makes
-// the key differ between nodes, provided that all shared variables are nearly constant.
+// the key differ between nodes, provided that all shared variables are nearly constant. An
+// order by labels is a priority that the operator intends.
 func (e *expression) causesHerding() bool {
 	usesLocal := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return n.isLocal })
-	usesShared := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal })
+	usesShared := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal && !n.isCall })
 	changes := slices.ContainsFunc(e.memberVars, func(n exprVar) bool { return !n.isLocal && !n.rarelyChanges })
 	return changes || usesShared && !usesLocal
 }

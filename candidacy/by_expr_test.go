@@ -210,6 +210,7 @@ func TestByExprDetectsHerding(t *testing.T) {
 		`byExpr load1 + outstanding`:       true,
 		`byExpr -cpus`:                     true,
 		`byExpr zone == "a" ? 0 : 1`:       true,
+		`byExpr has("primary") ? 0 : 1`:    false,
 		`byExpr outstanding`:               false,
 		`byExpr (outstanding + 1) / slots`: false,
 		`byExpr outstanding / weight`:      false,
