@@ -51,6 +51,7 @@ func TestStrictSNIAndHTTP3(t *testing.T) {
 			"strict_sni = true...farm =", "CLOSED",
 		},
 		{server("listen 443 quic reuseport; listen [::]:443 quic; listen 443 ssl; http3 on;" + site), "http3 = true", "NOT CONVERTED"},
+		{server(`listen 443 quic; listen 443 ssl; add_header Alt-Svc 'h3=":443"';` + site), "http3 sends Alt-Svc", "+Alt-Svc"},
 		{server("listen 443 quic; listen 443 ssl; http3 off;" + site), "http3 is off", "http3 = "},
 		{
 			server("listen 443 quic; listen 443 ssl proxy_protocol; set_real_ip_from 10.0.0.2;" + site),

@@ -411,6 +411,10 @@ func (n nginxConverter) convertAddHeader(s scope, r *rule) {
 			d.setDefaultNote(NotNeeded, reasonAuthCookies)
 			continue
 		}
+		if d.matches("*/alt-svc") && n.site.hasHTTP3 {
+			d.setDefaultNote(NotNeeded, "listen.http3 sends Alt-Svc")
+			continue
+		}
 		value, known := n.translateVariables(d.arg(1))
 		replaces := r.get(responseHeadersKey+"."+tomlString(d.arg(0))) != "" ||
 			r.get("body") != "" && d.matches("*/content-type") // nginx sends both, and clients use the last

@@ -10,6 +10,7 @@ func (c *converter) enableHTTP3(s *site, at netip.AddrPort, d *directive) {
 	if slices.ContainsFunc(s.addresses, func(b siteAddress) bool { return b.addr == at }) {
 		if t := c.getOrAddListener(at, nil); t.usesTLS() {
 			t.set("http3", "true", d)
+			s.hasHTTP3 = true
 			return
 		}
 	}

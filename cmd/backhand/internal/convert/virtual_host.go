@@ -19,6 +19,8 @@ type site struct {
 	isDenyStub     bool          // only denies another site's hosts; never the default site
 	addresses      []siteAddress
 	rules          []*rule // the first match wins; the last rule matches all requests
+
+	hasHTTP3 bool // one of its listeners serves HTTP/3
 }
 
 // siteAddress is an address on which a site accepts requests.
