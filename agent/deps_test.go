@@ -113,7 +113,7 @@ var arrows = map[string]string{
 	"agent/farm":                     "agent/internal/statefile gossip/node",
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
-	"agent/config": "agent/config/internal/document candidacy gossip gossip/node gossip/wire proxy proxy/h1",
+	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +

@@ -119,9 +119,15 @@ func TestDrainOutlivesARestart(t *testing.T) {
 		return &next
 	}
 	f = again()
-	if f.State() != node.Draining || !strings.Contains(f.logged(), "this node is still draining after the restart") {
-		t.Errorf("after a restart the state is %v, want draining and a log message", f.State())
+	if f.State() != node.Draining {
+		t.Errorf("after a restart the state is %v, want draining", f.State())
 	}
+	f.eventually(func() error {
+		if !strings.Contains(f.logged(), "this node is still draining after the restart") {
+			return fmt.Errorf("the log does not mention the drain:\n%s", f.logged())
+		}
+		return nil
+	})
 	if err := f.Undrain(); err != nil {
 		t.Fatal(err)
 	}

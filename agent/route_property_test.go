@@ -90,7 +90,7 @@ func TestRandomRoutesUseEverySetting(t *testing.T) {
 		t.Fatal("no configuration is valid")
 	}
 	for name, ok := range varies {
-		if !ok {
+		if !ok && name != "Route.Source" { // a position, not a setting
 			t.Errorf("config.%s never varies: add its setting to routeSettings", name)
 		}
 	}

@@ -1,9 +1,9 @@
 package proxy
 
 import (
-	"errors"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"

@@ -149,8 +149,13 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 	rules := Rules{}
 	check := func(name string) {
 		r := &route{Route: Route{Rules: rules}}
-		if name != "Rate" && strings.HasPrefix(name, "Rate") { // these settings modify a rate
+		switch { // these settings only modify another one
+		case name != "Rate" && strings.HasPrefix(name, "Rate"):
 			r.Rate = Rate{Requests: 1, Per: time.Second}
+		case name == "Body", name == "ContentType":
+			r.Answer = 200
+		case name == "InterceptStatuses":
+			r.Responses = &ResponseRules{InterceptErrors: new(true), InterceptStatuses: responses.InterceptStatuses}
 		}
 		r.compileFilters("")
 		set := slices.DeleteFunc(r.rules, func(rule *filter.Rule) bool { return rule == nil })

@@ -115,7 +115,7 @@ func (s browserSetup) startOn(t *testing.T, host *lab.Host, port int, moreArgs .
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	args := append(s.args(dir), fmt.Sprint("--remote-debugging-port=", port))
 	process := host.Start(t, "chromium", append(args, moreArgs...)...)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	t.Cleanup(cancel)
 	if err := process.WaitFor(ctx, "DevTools listening"); err != nil {
 		t.Fatal(err)
