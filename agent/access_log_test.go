@@ -51,7 +51,8 @@ func TestReloadChangesTheFormatOfTheAccessLog(t *testing.T) {
 	file := fmt.Sprintf("{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n[log]\naccess = %q\n", o.URL, path)
 	f := start(t, file, Options{})
 	f.get("/before")
-	// The line is logged after the client has its response.
+	// Wait for the handler to finish, because it logs a request only after the client has the
+	// response.
 	if err := f.handler.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// checked configures an agent with an origin. Its second address answers HAProxy's agent checks.
+// checked is the configuration of an agent that serves one origin and answers HAProxy's agent
+// checks on a separate address.
 const checked = `{head}
 [[serve]]
 farm = "web"
@@ -127,7 +128,8 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	}
 	f.hears(second, "100% up")
 
-	// A reload onto a port in use changes nothing, even if the old listener had to be closed first.
+	// A reload fails if the new port is in use. The agent must then keep its old listener, even if
+	// it had to close that listener for the attempt.
 	taken := listenOn(t, "tcp", "127.0.0.2:0")
 	err := reload(fmt.Sprintf(checked, o.URL, taken.Addr().String(), "127.0.0.1"))
 	if err == nil || !strings.Contains(err.Error(), "agent_check: listen") || !strings.Contains(err.Error(), "the port is in use") {
@@ -151,10 +153,12 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	silent(second)
 }
 
-// answersLater waits until this is the response that HAProxy would get after the first minutes.
+// answersLater waits until the agent check's reply starts with want. It asks for the reply as of
+// two minutes from now, when the agent no longer adds "ready".
 func (f *fixture) answersLater(want string) {
 	f.t.Helper()
-	// Shutdown waits for a client that checks twice.
+	// Use a new client address for each check. At shutdown, the agent would wait for a client that
+	// has checked twice.
 	somebody := func() netip.Addr { return netip.AddrFrom16(node.NewID()) }
 	f.agentCheck.Reply(time.Now(), somebody())
 	later := time.Now().Add(2 * time.Minute)

@@ -81,7 +81,7 @@ chain = ["byAge 6", "byRandom"]
 	// A request is counted after its last byte is sent, so the client may finish first.
 	f.eventually(func() error {
 		v, err := f.client().View(t.Context())
-		// Two live servers, the dead one and this node.
+		// Expect four rows: two live servers, the dead server and the agent itself.
 		if err == nil && (len(v.Rows) != 4 || v.Requests < 60) {
 			err = fmt.Errorf("got %d rows and %d requests, want 4 and at least 60", len(v.Rows), v.Requests)
 		}
@@ -272,8 +272,8 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 	}
 }
 
-// An upgraded connection can stay open forever. A stopping agent waits no longer for it than for
-// any other request, and leaks none of its goroutines.
+// An upgraded connection, such as a WebSocket, can stay open forever. A stopping agent must close
+// it after the same timeout as other requests, without leaking goroutines.
 func TestShutdownClosesUpgradedConnections(t *testing.T) {
 	t.Parallel()
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -439,7 +439,8 @@ address = "{listen}"
 		t.Fatal(err)
 	}
 	served(200)
-	// A load balancer that moves is trusted at its new address as soon as it has announced it.
+	// When a load balancer changes its address, the other agent must trust the new address as soon
+	// as a beat announces it.
 	front.url = "http://127.0.0.3:" + portIn(freePort(t))
 	front.write(text("www1", strings.TrimPrefix(front.url, "http://"),
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"removeSelf\", \"byAge 6\"]\n"))

@@ -50,7 +50,8 @@ func beatsOf(t *testing.T, to string) <-chan node.Node {
 	return out
 }
 
-// The interval is one minute, so a beat that arrives within seconds was triggered by the change.
+// The agent must send a beat as soon as its state changes. The regular interval is one minute here,
+// so a beat that arrives within seconds can only have been triggered by a change.
 func TestEachChangeIsAnnouncedImmediately(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

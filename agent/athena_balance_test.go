@@ -36,8 +36,9 @@ func TestAthenaQueryBurstIsSpread(t *testing.T) {
 	}
 }
 
-// The members have pushed different statistics, which do not change during 1,000 queries. To spread
-// the queries, the chain must count the assignments made since the last push.
+// A burst of 1,000 queries must be spread over the members, although no member pushes new
+// statistics during the burst. This works only if the agent counts how often it has chosen each
+// member since the last push.
 func TestAthenaThousandQueriesBetweenTwoPushes(t *testing.T) {
 	for _, row := range []struct {
 		name, chain string

@@ -9,7 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// The load balancers use real multicast on lo with TTL 0.
+// An update that is sent to one load balancer must reach the other. The two communicate by real
+// multicast on the loopback interface, with TTL 0.
 func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()

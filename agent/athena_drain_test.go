@@ -12,8 +12,8 @@ import (
 	"backhand/status"
 )
 
-// through sends a request through the agent with a session cookie, or none if it is "". It returns
-// the origin that responded and the cookie that was set.
+// through sends a request through the agent with the given session cookie, if it is not empty. It
+// returns the name of the origin that responded and the cookie that the response set.
 func (f *fixture) through(cookie string) (server, set string) {
 	f.t.Helper()
 	client := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -50,8 +50,8 @@ func (f *fixture) sessionAt(origin string) string {
 	return ""
 }
 
-// draining runs an agent in front of two static servers with sticky sessions. It opens a session on
-// the first server, which is draining.
+// draining starts an agent in front of two static servers with sticky sessions. It returns the
+// cookie of a session on the first server, which is in the draining state.
 func draining(t *testing.T) (a *asked, cookie, sorry string) {
 	t.Helper()
 	sorry = origin(t, "sorry").URL + "/off"

@@ -31,7 +31,8 @@ type model struct {
 	clients  map[*lab.Host]*http.Client
 }
 
-// The examples use the addresses of a lab with this number of hosts.
+// newModel creates a lab with the given number of hosts. The number must match the addresses that
+// the example's files use.
 func newModel(t *testing.T, hosts int, needs ...string) *model {
 	t.Helper()
 	lab.Need(t, append(needs, "root", "ip", "nft", "curl")...)
@@ -66,8 +67,8 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-// example returns a file from contrib/examples/athena after applying the old, new replacement
-// pairs.
+// example returns the text of a file in contrib/examples/athena. oldnew holds pairs of old and new
+// strings to replace in the text.
 func example(t *testing.T, name string, oldnew ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../contrib/examples/athena", name))
@@ -143,8 +144,9 @@ func (m *model) ask(h *lab.Host, path string) string {
 // the lines of that output.
 const arrow = "# -> "
 
-// page runs the commands from a documentation page of the examples on a host. Each must succeed
-// and, if the page shows its output, produce that output within a few seconds.
+// page runs the commands from one of the examples' documentation pages on a host. Each command must
+// succeed. If the page shows the command's output, the real output must match it within a few
+// seconds.
 func (m *model) page(h *lab.Host, name string) {
 	m.t.Helper()
 	_, rest, code := strings.Cut(example(m.t, name), "\n```sh\n")
@@ -204,8 +206,8 @@ func (m *model) eventually(holds func() error) {
 	lab.Eventually(m.t, 10*time.Second, holds)
 }
 
-// The two agents of model4-*.toml communicate only over HTTP. Clients send updates and queries to
-// whichever one responds.
+// When one of the two agents in the examples model4-*.toml fails, the other must take over. The
+// agents communicate only over HTTP, and clients use whichever agent responds.
 func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
 	m := newModel(t, 4)
 	primary, secondary, app01 := m.Host(1), m.Host(2), m.Host(3)
@@ -243,7 +245,7 @@ func TestAthenaModelFourSecondEngineTakesOver(t *testing.T) {
 	m.good(app01, `curl -gsS 'http://10.58.4.2:4446/athena/update/phys?h=app02,state=on'`)
 
 	m.run(primary, "model4-primary.toml", oftener...) // app02 is off in its saved state
-	// Its previous push went to the primary.
+	// Push the statistics of app02 again, now that the primary agent has restarted.
 	m.good(app01, "sh push.sh queue=2", engines, "BACKHAND_NAME=app02")
 	m.eventually(func() error {
 		if out := m.ask(app01, `/status/phys?Ef="%h%20%{state}%20%{updates}%20%{queue}"`); out != "app01 on in 5\napp02 on in 2\n" {

@@ -16,7 +16,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// A node chooses its own name, and job.sh passes that name to ssh as an argument.
+// job.sh passes the chosen node's name to ssh as an argument. Any node can choose its own name, so
+// the script must refuse names that are not valid host names.
 func TestAthenaJobRunsOnlyOnValidHostName(t *testing.T) {
 	lab.Need(t, "curl")
 	dir := t.TempDir()

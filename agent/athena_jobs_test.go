@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// jobs is model 3, in which programs query the Athena API.
+// jobs runs mod_athena's deployment model 3, in which programs ask the Athena API where to run a
+// job.
 type jobs struct {
 	*model
 	starter *lab.Host // where jobs are started
@@ -32,7 +33,7 @@ func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
 	t.Run("the scripts send tokens", m.tokens)
 }
 
-// runnerScript runs a command on a lab host in place of ssh.
+// runnerScript returns a shell script that replaces ssh by running the command on a lab host.
 func (m *jobs) runnerScript() string {
 	var b strings.Builder
 	b.WriteString("host=$1; shift\ncase $host in\n")
@@ -49,7 +50,7 @@ func (m *jobs) push(i int, stats string) {
 	m.good(m.Host(1+i), "sh push.sh "+stats, fmt.Sprintf("BACKHAND_NAME=app0%d", i))
 }
 
-// chosen waits until the query returns the given member, regardless of earlier queries.
+// chosen waits until a balance query for the farm returns the member named want.
 func (m *jobs) chosen(farm, want string) {
 	m.t.Helper()
 	m.eventually(func() error {
@@ -130,7 +131,8 @@ func (m *jobs) thousand(t *testing.T) {
 		return by
 	}
 	for i := 1; i <= 3; i++ {
-		// The shortest queue does not stay the shortest for long.
+		// Give the members slightly different queue lengths. The agent counts the jobs that it
+		// assigns, so all three members should still get a similar share.
 		m.push(i, fmt.Sprintf("queue=%d", 3*i))
 	}
 	m.eventually(func() error {

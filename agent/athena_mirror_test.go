@@ -177,7 +177,8 @@ func TestEnginesMirrorToEachOther(t *testing.T) {
 	}
 }
 
-// A load balancer without [athena] still knows the cluster's states, so it can mirror them.
+// An agent can mirror the cluster's states to another agent even if its own configuration has no
+// [athena] table.
 func TestMirrorWithoutAthena(t *testing.T) {
 	t.Parallel()
 	farms := physes("jobs", "", "app01")

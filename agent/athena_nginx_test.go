@@ -35,7 +35,7 @@ func lies(forwarded string) []string {
 	}
 }
 
-// behind is model 2, in which the load balancer is behind another proxy.
+// behind runs mod_athena's deployment model 2, in which the load balancer is behind another proxy.
 type behind struct {
 	*model
 	balancer, outer, visitor *lab.Host
@@ -113,11 +113,13 @@ func (m *behind) answers(t *testing.T) {
 	})
 }
 
-// honest sends requests with and without spoofed headers and checks everything that the page sees.
+// honest checks that the PHP page sees the true client address, whether or not the client sends
+// spoofed headers.
 func (m *behind) honest(t *testing.T, url string) {
 	t.Helper()
 	client := m.visitor.Addr.String()
-	// Mixing in the real address makes spoofing more plausible.
+	// Try no spoofed headers, headers with a false address, and headers with the client's real
+	// address.
 	for _, fields := range [][]string{nil, lies(lie), lies(client)} {
 		r := m.fetch(m.visitor, http.MethodGet, url, append([]string{"Host", "www.example.com"}, fields...)...)
 		seen, rest, _ := strings.Cut(r.body, "\n")
@@ -142,7 +144,8 @@ func (m *behind) honest(t *testing.T, url string) {
 	}
 }
 
-// refused sends a prefix and a request to the PROXY protocol listener, and expects no page.
+// refused connects to the PROXY protocol listener and sends the given prefix followed by a request.
+// It checks that the request is not served.
 func (m *behind) refused(t *testing.T, before string) {
 	t.Helper()
 	conn, err := m.visitor.Dial(t.Context(), "tcp", "10.58.4.1:81")

@@ -20,9 +20,9 @@ path = "/"
 farm = "web"
 `
 
-// The load balancer proxies every request, and the origin records what it receives. No request to
-// the Athena API's listener may reach the origin, however invalid it is and even if it is outside
-// the API's path.
+// No request to the Athena API's listener may be proxied to the origin, even if the request is
+// invalid or outside the API's path. The agent has a route that matches all requests, and the
+// origin records what it receives.
 func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -67,8 +67,7 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 	}
 }
 
-// The test above relies on this: on its other listeners the load balancer does proxy every request,
-// including those for the API's path.
+// On listeners other than the Athena API's, requests for the API's path are proxied like any other.
 func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -83,8 +82,8 @@ func TestAthenaPathIsNotReservedOnOtherListeners(t *testing.T) {
 	}
 }
 
-// With mod_athena's default, AthEngine Off, farms were disabled along with the API. In backhand,
-// routes to them work without [athena]. The difference is intentional.
+// Routes to farms work even if the configuration has no [athena] table. This differs on purpose
+// from mod_athena, where the default "AthEngine Off" disabled farms along with the API.
 func TestAthena01RoutesWorkWithoutAthenaTable(t *testing.T) {
 	t.Parallel()
 	app := moved(t, "app")

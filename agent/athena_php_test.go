@@ -16,7 +16,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// reports is model 1: Apache servers with PHP that accept orders for reports, and an archive.
+// reports runs mod_athena's deployment model 1: Apache servers with PHP that accept orders for
+// reports, and an archive server.
 type reports struct {
 	*model
 	balancer, app01, app02, archive, visitor *lab.Host
@@ -38,8 +39,9 @@ func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
 	t.Run("external clients cannot reach the API, and read-only clients cannot update", m.outside)
 	t.Run("off falls back to another farm, down to an absolute URL", m.forwards)
 	t.Run("the documented commands", func(t *testing.T) {
-		// Pages push in the background, so a delayed push can overwrite a newer one. A server that
-		// then looks busy gets no requests, and so never corrects the value.
+		// Set the queue lengths again on each attempt. The PHP pages push them in the background,
+		// so an old value can overwrite a newer one. A server that wrongly looks busy would then
+		// get no requests and never correct the value.
 		m.eventually(func() error {
 			m.order(m.app01, "app01", 0)
 			m.order(m.app02, "app02", 3)
@@ -71,7 +73,7 @@ func (m *reports) startApp(h *lab.Host, name string) {
 		Addr: netip.AddrPortFrom(h.Addr, 8080), Pages: page,
 		Config: example(m.t, "model1-apache.conf", "10.58.4.2", h.Addr.String(), "app01", name, "/var/spool/reports", spool),
 	})
-	// From now on only pages report the queue length.
+	// Start the queue length at zero. From here on, only the PHP pages update it.
 	m.good(h, "sh push.sh waiting=0", "BACKHAND_NAME="+name)
 	timer := "cd %s; while :; do BACKHAND_NAME=%s sh push.sh; sleep 1 >/dev/null 2>&1; done"
 	h.Start(m.t, "sh", "-c", fmt.Sprintf(timer, m.dir, name))
@@ -79,7 +81,8 @@ func (m *reports) startApp(h *lab.Host, name string) {
 
 func (m *reports) spool(name string) string { return filepath.Join(m.dir, "spool-"+name) }
 
-// order sets the number of orders in a server's spool and makes one of its pages push that number.
+// order puts n orders in a server's spool directory, and requests a page that pushes this number to
+// the agent.
 func (m *reports) order(h *lab.Host, name string, n int) {
 	m.t.Helper()
 	before, err := filepath.Glob(filepath.Join(m.spool(name), "*"))
@@ -147,7 +150,7 @@ func (m *reports) mapsBack(t *testing.T) {
 	if !strings.HasPrefix(cookie, "order="+order+";") || !strings.Contains(cookie, "path=/reports/;") {
 		t.Errorf("got cookie %q, want the order with path=/reports/", cookie)
 	}
-	// Apache itself redirects, to the server name in its configuration.
+	// This redirect comes from Apache, which uses the server name in its own configuration.
 	r = m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports", "Host", "www.example.com")
 	if r.status != http.StatusMovedPermanently || r.header.Get("Location") != "http://www.example.com/reports/" {
 		t.Errorf("the path without a trailing slash returned %d with Location %q, want 301 to the public URL", r.status, r.header.Get("Location"))

@@ -85,7 +85,8 @@ func TestAthenaReload(t *testing.T) {
 	})
 }
 
-// Updates are applied during repeated reloads, and a member that is off is never chosen.
+// Updates must take effect while the agent reloads repeatedly, and a member that is switched off
+// must never be chosen.
 func TestAthenaReloadDuringUpdates(t *testing.T) {
 	lab.Long(t)
 	both := []string{physes("jobs", "", "app01", "app02", "here"), physes("jobs", "", "app02", "gone", "here") + physes("more", "", "app02")}
@@ -128,7 +129,7 @@ func TestAthenaReloadDuringUpdates(t *testing.T) {
 	}
 }
 
-// The updates are sent in request bodies of the maximum size.
+// The agent must accept updates for 1,000 static servers in a single request body.
 func TestAthenaThousandUpdatesForAThousandPhysicals(t *testing.T) {
 	names := make([]string, 1000)
 	var body strings.Builder

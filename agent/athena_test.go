@@ -23,8 +23,8 @@ type asked struct {
 	engine string // base URL of the API's listener
 }
 
-// startAsked runs an agent with [athena] on a separate address, which replaces {engine} in the
-// text.
+// startAsked starts an agent that serves the Athena API on a separate address. That address
+// replaces {engine} in the configuration text.
 func startAsked(t *testing.T, text string) *asked {
 	t.Helper()
 	addr := freePort(t)
@@ -43,7 +43,7 @@ func (a *asked) rewrite(text string) {
 	}
 }
 
-// ask returns the API's response.
+// ask requests a path from the Athena API and returns the status and body.
 func (a *asked) ask(path string) (int, string) {
 	a.t.Helper()
 	status, body, err := get(a.engine + path)
@@ -53,7 +53,8 @@ func (a *asked) ask(path string) (int, string) {
 	return status, body
 }
 
-// good returns the body of the API's response, whose status must be 200.
+// good requests a path from the Athena API and returns the body. The test fails unless the status
+// is 200.
 func (a *asked) good(path string) string {
 	a.t.Helper()
 	status, body := a.ask(path)
@@ -74,7 +75,7 @@ func (a *asked) says(path, want string) {
 	})
 }
 
-// whileTelling repeats an update until the API returns the wanted response.
+// whileTelling sends an update repeatedly until a request for path returns want.
 func (a *asked) whileTelling(update, path, want string) {
 	a.t.Helper()
 	a.eventually(func() error {
@@ -86,8 +87,8 @@ func (a *asked) whileTelling(update, path, want string) {
 	})
 }
 
-// physes returns a [[farm]] of static servers that are not running. more is inserted after its
-// name.
+// physes returns a [[farm]] table with a static server for each name. The servers are not running.
+// The parameter more holds additional settings for the farm.
 func physes(farm, more string, names ...string) string {
 	var list []string
 	for _, n := range names {
@@ -96,13 +97,14 @@ func physes(farm, more string, names ...string) string {
 	return fmt.Sprintf("[[farm]]\nname = %q\n%s\nmember = [ %s ]\n", farm, more, strings.Join(list, ", "))
 }
 
-// standing is the format in which the tests query the state of a static server.
+// standing is a format argument for status queries. It prints a static server's name and its three
+// states, as in "app01 on up in".
 const standing = `f="%h %o %u %i\n"`
 
 // phys returns the path of a status query for static servers, with its arguments escaped.
 func phys(args string) string { return "/athena/status/phys?E" + url.PathEscape(args) }
 
-// farmsSay is like phys, but for farms.
+// farmsSay returns the path of a status query for farms, with its arguments escaped.
 func farmsSay(args string) string { return "/athena/status/farm?E" + url.PathEscape(args) }
 
 func TestAthena01IsOffUnlessConfigured(t *testing.T) {
@@ -189,11 +191,12 @@ func TestAthena10InAndOutFollowUpdatesAndNothingElseDoes(t *testing.T) {
 	a.says(all, "app01 on up in\napp02 on up in\n")
 	a.good("/athena/update/phys?h=app02,o=off,u=down") // this is not a statistics update
 	a.says(all, "app01 on up out\napp02 off down out\n")
-	// Keep sending updates, because balance uses the snapshot, which lags slightly.
+	// Repeat the updates, because balance queries use a snapshot that reflects them only after a
+	// short delay.
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5;h=app02,load1=0.5", all, "app01 on up in\napp02 off down in\n")
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5", "/athena/balance?jobs", "app01\n")
 	a.says(all, "app01 on up out\napp02 off down out\n")
-	// Reports that it is alive.
+	// An update without statistics also shows that the server is alive, and brings it back in.
 	a.whileTelling("/athena/update/phys?h=app01", phys("h=app01,"+standing), "app01 on up in\n")
 }
 
@@ -247,7 +250,7 @@ address = %q
 	}
 }
 
-// getAs sends a request for a virtual host.
+// getAs sends a GET request with the given Host header.
 func getAs(t *testing.T, url, host string) string {
 	t.Helper()
 	conn := dial(t, "tcp", strings.TrimPrefix(url, "http://"))
@@ -340,7 +343,8 @@ func TestAthenaUnknownNameErrorListsKnownNames(t *testing.T) {
 	}
 }
 
-// The configuration serves a farm, and the updates name this node and another one.
+// The Athena API must reject updates that name a node (a host that runs an agent), whether it is
+// the local node or another one.
 func TestAthenaRejectsUpdatesToNodes(t *testing.T) {
 	t.Parallel()
 	a := startAsked(t, "[[serve]]\nfarm = \"web\"\norigin = \""+origin(t, "o1").URL+"\"\n"+physes("jobs", "", "app01"))

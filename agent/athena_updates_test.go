@@ -70,7 +70,8 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 		took.Round(time.Millisecond), float64(sent)/took.Seconds(), u.behind, time.Since(start).Round(time.Millisecond))
 }
 
-// lastOf returns the number of the last update that belongs to member i.
+// lastOf returns the sequence number of the last update for member i, given the total number of
+// updates sent. Updates go to the members in turn.
 func lastOf(i, sent int) int { return (sent-1-i)/updatedMembers*updatedMembers + i }
 
 // updates tracks how many updates were sent and how far the second agent lags.
@@ -80,8 +81,8 @@ type updates struct {
 	behind int // the second agent's largest lag, in updates
 }
 
-// push sends updates at an even rate. Each has its sequence number as its value. The clients reuse
-// their connections, as busy programs would.
+// push sends n updates at an even rate, using each update's sequence number as the value of the
+// statistic. The clients reuse their connections, as busy programs would.
 func (u *updates) push(t *testing.T, engine string, names []string, n int) {
 	t.Helper()
 	start := time.Now()

@@ -24,7 +24,8 @@ import (
 
 const obeyBans = `"ban", "unban"`
 
-// withBans gives a peer a route, a value for node.obey and further trusted proxies, and reloads it.
+// withBans reloads the agent with one route, the given value for node.obey, and additional trusted
+// proxies.
 func (f *fixture) withBans(obey, trusted string) {
 	f.t.Helper()
 	text, err := os.ReadFile(f.file)
@@ -40,7 +41,8 @@ func (f *fixture) withBans(obey, trusted string) {
 	}
 }
 
-// checkBanned sends a request for the client to each agent, through a trusted proxy.
+// checkBanned returns an error unless each agent bans the client address, or admits it if want is
+// false. The requests appear to come through a trusted proxy.
 func checkBanned(client string, want bool, agents ...*fixture) error {
 	for _, f := range agents {
 		req, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.url, nil)
@@ -64,8 +66,9 @@ func wantBanned(client string, want bool, agents ...*fixture) {
 	}
 }
 
-// runBan repeats a command until its report has the wanted problems, because calls can time out on
-// a busy machine. want maps each host to a part of its problem or exemption, or to "".
+// runBan runs a ban command until its report matches want. It retries because calls between agents
+// can time out on a busy machine. want maps each host to a substring of the problem or exemption
+// reported for it, or to "" for none.
 func (f *fixture) runBan(c BanCommand, want map[string]string) (report BanReport) {
 	f.t.Helper()
 	if c.User = "ann"; c.For == 0 {
@@ -111,7 +114,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		}
 	}
 
-	// A receiver exempts its own trusted proxies.
+	// A host that receives a ban does not apply it to its own trusted proxies.
 	lb3.withBans(obeyBans, `"203.0.113.9"`)
 	lb1.runBan(BanCommand{Address: "203.0.113.0/24"}, map[string]string{"lb1": "", "lb2": "", "lb3": "a trusted proxy"})
 	wantBanned("203.0.113.9", false, lb3)
@@ -120,7 +123,8 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		t.Errorf("an unban inside a network reports %+v", r)
 	}
 
-	// An unban supersedes a ban that only another host knows, from a clock that is far ahead.
+	// An unban must also lift a ban that only another host knows about, even if that ban has a much
+	// higher version number.
 	future := replicated.Entry{Key: "198.51.100.1", Value: banValuePrefix, Version: replicated.Version{Counter: 1 << 50, Node: node.ID{9}}}
 	if err := lb2.bans.shared.Merge(future.Record(time.Now())); err != nil {
 		t.Fatal(err)
@@ -128,7 +132,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 	lb1.runBan(BanCommand{Address: "198.51.100.1", Unban: true}, applied)
 	wantBanned("198.51.100.1", false, all...)
 
-	// A host that was offline learns of changes and does not undo them.
+	// A host that was offline must learn of the changes that it missed, and must not undo them.
 	lb3.stopAndWait()
 	applied["lb3"] = "catches up"
 	lb1.runBan(BanCommand{Address: "2001:db8::7", Unban: true}, applied)
@@ -170,7 +174,8 @@ func TestBansFollowObey(t *testing.T) {
 		wantBanned(fmt.Sprint("203.0.113.", i+1), want, all...)
 	}
 
-	// The conditions that fail2ban uses protect the bans of other hosts.
+	// With the options that fail2ban uses, one host must neither shorten nor lift a ban that
+	// another host made.
 	lb2.runBan(BanCommand{Address: "203.0.113.1", For: time.Minute, KeepLonger: true, Reason: "jail"}, applied)
 	lb2.runBan(BanCommand{Address: "203.0.113.1", Unban: true, Reason: "jail"}, applied)
 	lb1.runBan(BanCommand{Address: "203.0.113.5", Reason: "jail"}, applied)
@@ -230,7 +235,8 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 		t.Errorf("the banned client got %s and another got %s, want 403 and 404", banned, other)
 	}
 
-	// A node takes an address in the banned network.
+	// Move the agent's own address into the banned network. That address must then be exempt from
+	// the ban.
 	f.reloadMu.Lock()
 	original := f.config.Load()
 	moved := *original

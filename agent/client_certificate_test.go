@@ -17,8 +17,9 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// startMutualTLSServer starts a server that requires a client certificate from ca and responds with
-// its serial number. checked holds the serial number of the last health check.
+// startMutualTLSServer starts a server that requires a client certificate issued by ca, and
+// responds with that certificate's serial number. It stores the serial number from the latest
+// health check in checked.
 func startMutualTLSServer(t *testing.T, ca *componenttest.CA) (url string, checked *atomic.Int64) {
 	checked = new(atomic.Int64)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -12,7 +12,8 @@ import (
 
 func TestConfigDriftFinding(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	// nodes creates a node for each hash. Hashes that begin with f belong to load balancers.
+	// nodes creates a node for each configuration hash in a space-separated list. A hash that
+	// begins with "f" makes the node a load balancer.
 	nodes := func(hashes string) (all []*node.Node) {
 		for i, h := range strings.Fields(hashes) {
 			n := &node.Node{
@@ -50,7 +51,8 @@ func TestConfigDriftFinding(t *testing.T) {
 		})
 	}
 
-	// A change rolls out to one host every four minutes, and misses the last host.
+	// Simulate a configuration change that reaches one more host every four minutes, but never the
+	// last host.
 	var w driftDetector
 	for i, hashes := range []string{"1 1 1 1 1", "2 1 1 1 1", "2 2 1 1 1", "2 2 2 1 1", "2 2 2 2 1", "2 2 2 2 1", "2 2 2 2 1"} {
 		then := now.Add(time.Duration(i) * 4 * time.Minute)
@@ -66,7 +68,8 @@ func TestConfigDriftFinding(t *testing.T) {
 	}
 }
 
-// hasFinding waits until the agent's findings of a kind contain want, or are gone if want is "".
+// hasFinding waits until the agent reports a finding of the given kind that contains want. If want
+// is empty, it waits until there is no such finding.
 func (f *fixture) hasFinding(kind, want string) {
 	f.t.Helper()
 	f.eventually(func() error {

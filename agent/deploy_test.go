@@ -89,7 +89,8 @@ func TestDeployWaitsForRequestsAndKeepsAManualDrain(t *testing.T) {
 	}
 }
 
-// An announce-only member cannot count requests, so it relies on the load balancers.
+// During a deployment, a load balancer tells a draining member that it may proceed only after the
+// last request to that member has ended. An announce-only member cannot count requests itself.
 func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
 	now := time.Now()
 	nodes := []*node.Node{{

@@ -20,10 +20,10 @@ import (
 
 const module = "backhand"
 
-// arrows lists the packages of this module that each package may import, excluding tests. An
-// unlisted package fails TestAllowedImports, so a new one needs a deliberate place. The principles
-// are that balancing decisions never touch a socket, proxy and gossip are independent, and only the
-// command line imports the agent.
+// arrows maps each package of this module to the packages of this module that its non-test files
+// may import. TestAllowedImports fails for a package that is not listed. The rules are that
+// balancing decisions never touch a socket, that proxy and gossip are independent, and that only
+// the command line imports the agent.
 var arrows = map[string]string{
 	"gossip/node":       "",
 	"gossip/wire":       "gossip/node",
@@ -128,13 +128,15 @@ var arrows = map[string]string{
 	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
 }
 
-// filterImports are the packages that route rules may use. The list omits proxy and the packages
-// with connections (socket, pool, h2 and h2c), so a rule cannot reach an exchange or an attempt.
+// filterImports lists the packages that the filters, which implement route rules, may import. It
+// omits proxy and the packages that handle connections (socket, pool, h2 and h2c), so that a filter
+// cannot depend on how requests are forwarded.
 const filterImports = "proxy/h1 proxy/internal/compression proxy/internal/errorpage proxy/internal/failure " +
 	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
 	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when proxy/internal/waitqueue gossip/node"
 
-// tableName returns the name of a package in the tables, where all filters share one.
+// tableName returns the key under which a package appears in arrows or testArrows. All filter
+// packages share one key.
 func tableName(pkg string) string {
 	if strings.HasPrefix(pkg, "proxy/internal/filter/") {
 		return "proxy/internal/filter/*"
@@ -142,7 +144,7 @@ func tableName(pkg string) string {
 	return pkg
 }
 
-// testArrows is like arrows, for the packages that only tests may import.
+// testArrows lists the allowed imports of the packages that exist only to support tests.
 var testArrows = map[string]string{
 	"proxy/internal/certtest":                "",
 	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
@@ -198,7 +200,7 @@ func TestAllowedImports(t *testing.T) {
 	}
 }
 
-// wrongArrows describes the imports within the module that are not allowed.
+// wrongArrows returns a message for each package of this module that p imports but may not.
 func wrongArrows(p listed) (complaints []string) {
 	row, isProgram := arrows[tableName(p.short())]
 	testRow, isTest := testArrows[p.short()]
@@ -314,7 +316,8 @@ func TestDecisionsUseNoSockets(t *testing.T) {
 	}
 }
 
-// usesOfNet returns the identifiers of package net that a file uses, except pure functions.
+// usesOfNet returns the identifiers from package net that a source file uses, except those that do
+// no I/O.
 func usesOfNet(t *testing.T, source []byte) (used []string) {
 	t.Helper()
 	f, err := parser.ParseFile(token.NewFileSet(), "", source, parser.SkipObjectResolution)
@@ -343,7 +346,7 @@ func f() { net.Dial("tcp", net.JoinHostPort("::1", "80")) }`))
 	}
 }
 
-// Make sure that the first two checks can fail.
+// Feed the import checks some violations, to make sure that they can fail.
 func TestImportRulesRejectViolations(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"gossip does not know proxy", "gossip", "backhand/proxy", "gossip imports proxy"},
@@ -378,7 +381,8 @@ func TestEveryPackageHasADoc(t *testing.T) {
 	}
 }
 
-// The top level has only the agreed layout and dot files. Files in .gitignore do not count.
+// The repository's top-level directory may contain only the expected entries and dot files. Files
+// listed in .gitignore are not checked.
 func TestTopLevel(t *testing.T) {
 	layout := strings.Fields("cmd agent gossip candidacy proxy status contrib go.mod go.sum LICENSE README.md")
 	ignored, err := os.ReadFile("../.gitignore")

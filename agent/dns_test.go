@@ -31,8 +31,9 @@ func serveAt(t *testing.T, addr, word string) *httptest.Server {
 	return s
 }
 
-// The configuration refers to a member and to the local web server by name. The DNS server stops.
-// When it returns, both names have new addresses.
+// Requests must keep working during a DNS outage. The configuration refers to a member and to the
+// local web server by host name. When the DNS server returns, both names have new addresses, which
+// the agent must pick up.
 func TestCachedAddressesSurviveDNSOutage(t *testing.T) {
 	lab.Need(t) // the test takes several seconds
 	server := agenttest.StartNameServer(t)

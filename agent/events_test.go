@@ -12,7 +12,7 @@ import (
 	"backhand/status"
 )
 
-// waitForEvents waits until a command gets the given events.
+// waitForEvents waits until the events that the agent reports to a command match want.
 func (f *fixture) waitForEvents(want string) {
 	f.t.Helper()
 	f.eventually(func() error {

@@ -231,8 +231,10 @@ func tellingMember(t *testing.T, farm string) (url string) {
 	return s.URL
 }
 
-// ask returns the response as text, or the error. The pseudo-headers Certificate, TLS and Times
-// control how the request is sent. With Expect, it announces a body of 30 MiB.
+// ask sends a request over the given major HTTP version, and returns the response or the error as
+// text. The request has the form "METHOD URL | HEADER ...". Some headers control the test client:
+// Certificate and TLS configure the connection, Times repeats the request, and Expect makes it
+// declare a body of 30 MiB.
 func (e *frontExample) ask(major int, question string) string {
 	parts := strings.Split(question, " | ")
 	method, url, _ := strings.Cut(parts[0], " ")

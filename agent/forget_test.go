@@ -93,7 +93,7 @@ func TestForget(t *testing.T) {
 			}
 			other.waitForPeers(1, 0)
 
-			// The node returns with its identity and its stored state.
+			// Restart the forgotten node with the same ID and state directory.
 			id := gone.state.id
 			if err := gone.ended(); err != nil {
 				t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// checkable is a web server whose health the test controls.
+// checkable starts a web server whose health check fails while the returned flag is true.
 func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
 	ill := &atomic.Bool{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -71,8 +71,8 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	a.good("/athena/update/phys?h=app01,u=up")
 	a.says(phys(`h=app01,f="%u"`), "up\n")
 
-	// An unchanged check continues across a reload, and a changed one restarts. Without a check, no
-	// member is marked down.
+	// A reload keeps an unchanged health check running, and restarts a changed one. If the check is
+	// removed, no member stays marked down.
 	monitored := func(name string) *monitoredMember { return a.healthChecks.members[physicalID{"jobs", name}] }
 	before, gone := monitored("app01"), monitored("gone")
 	a.rewrite(text(path)) // the member "gone" moves to another port
@@ -132,8 +132,8 @@ to = "http://other/y"
 	f.run() // and stops
 }
 
-// A hanging health check does not take down a working site that has no other member. A check that
-// gets an error response does.
+// If a site's only member still serves requests, a health check that hangs must not take the member
+// down. A health check that gets an error response must.
 func TestSiteWhoseCheckHangs(t *testing.T) {
 	t.Parallel()
 	var answers atomic.Bool
@@ -191,8 +191,8 @@ farm = "web"
 	}
 }
 
-// The httptest certificate is for example.com and 127.0.0.1. The servers listen on another address,
-// so they resemble a server that hosts sites with other names.
+// This test covers health checks of HTTPS servers that host several sites. The servers listen on an
+// address that the httptest certificate (for example.com and 127.0.0.1) does not cover.
 func TestChecksOfServersWithSeveralSites(t *testing.T) {
 	serve := func(cfg *tls.Config) (*httptest.Server, string) {
 		ln, err := net.Listen("tcp", "127.0.0.2:0")

@@ -13,7 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// The server has one worker, which a keep-alive connection would hold for an hour.
+// Health checks must succeed against a server with a single worker, which an idle keep-alive
+// connection would occupy for an hour.
 func TestHealthChecksGetAWorker(t *testing.T) {
 	for name, table := range map[string]string{
 		"origin": "[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n",

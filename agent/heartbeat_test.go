@@ -176,7 +176,8 @@ when_empty = "503"
 		return nil
 	})
 
-	// A reload can disable and re-enable heartbeats. Known hosts are kept if only the farm changes.
+	// A reload can turn Apache heartbeats off and on again. If a reload changes only their farm,
+	// the agent remembers the hosts that it has heard from.
 	f.reloads(t, "{head}\n")
 	if _, ok := f.rowOf(port); ok {
 		t.Error("without [heartbeat], the host is still listed")
@@ -258,7 +259,8 @@ func TestFinalHeartbeatToApache(t *testing.T) {
 	a.announced(f, "v=1&ready=0&busy=0")
 }
 
-// HAProxy tolerates a missing agent check for a while, and clients do not need it.
+// If the agent check's port is in use at startup, the agent must start anyway, report the problem,
+// and open the port once it is free.
 func TestAgentCheckThatOpensLater(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")

@@ -12,7 +12,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// A stopped server process still accepts connections, so its health checks pass.
+// A GET to a frozen server must also be sent to another member (hedged). Health checks do not catch
+// this case, because a stopped process still accepts connections.
 func TestGETToStoppedMemberIsHedged(t *testing.T) {
 	t.Parallel()
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = %q }, { name = \"b\", url = %q } ]\n" +

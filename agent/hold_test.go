@@ -13,7 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// startHeldPOST sends a POST, and returns once the agent holds it. The result is status and body.
+// startHeldPOST sends a POST and returns once the agent is holding it until a member becomes
+// available. The channel receives the response's status and body.
 func startHeldPOST(t *testing.T, f *fixture, client *http.Client) <-chan string {
 	result := make(chan string, 1)
 	go func() {
@@ -35,7 +36,8 @@ func startHeldPOST(t *testing.T, f *fixture, client *http.Client) <-chan string 
 	return result
 }
 
-// The sole member is also the load balancer, so a held request waits for the end of the drain.
+// A drain must not wait for requests that are held until a member is available. Here the draining
+// agent is the only member, so the drain and the request would wait for each other.
 func TestDrainDoesNotWaitForHeldRequests(t *testing.T) {
 	t.Parallel()
 	const file = "{head}\n[[serve]]\nfarm = \"web\"\norigin = %q\n[[route]]\npath = \"/\"\nfarm = \"web\"\nhold = \"5m\"\n"

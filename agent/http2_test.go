@@ -17,7 +17,7 @@ func TestHTTP2FaultsAreCountedAndExplained(t *testing.T) {
 	t.Cleanup(o.Close)
 	f := start(t, serving(o, "[[listen]]\naddress = \""+addr+"\"\n"), Options{})
 	c := dial(t, "tcp", addr)
-	// DATA on stream 0.
+	// After the HTTP/2 preface, send a DATA frame on stream 0, which is a protocol error.
 	_, _ = io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+strings.Repeat("\x00", 9))
 	_, _ = io.Copy(io.Discard, c)
 	_, metrics := f.get("/backhand/metrics")

@@ -116,8 +116,8 @@ func (c *keyCluster) watch(ctx context.Context) {
 	}
 }
 
-// patience is longer than a beat's delay on a busy machine, and much shorter than the hour for
-// which a silent node stays listed.
+// patience is how long a node may be silent before the test fails. It is longer than any delay of a
+// beat on a busy machine, and much shorter than the hour for which a silent node stays listed.
 const patience = 8 * time.Second
 
 func (c *keyCluster) together() error {
@@ -187,7 +187,8 @@ func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	})
 }
 
-// says waits until the given agents show the wanted key summary and more requests have been served.
+// says waits until the given agents report want as the summary of their keys, and until more
+// requests have been served.
 func (c *keyCluster) says(want string, agents ...int) {
 	c.t.Helper()
 	c.eventually(func() error {
@@ -238,8 +239,9 @@ func (c *keyCluster) metric(i int, line string) {
 	})
 }
 
-// hop sends a member a request with the given headers, posing as the load balancer and using its
-// address. It returns the status and the reason for a rejection.
+// hop sends a request with the given headers to a member, from the load balancer's address, as if
+// the load balancer had forwarded it. It returns the status and, if the request is rejected, the
+// reason.
 func (c *keyCluster) hop(fields string) (int, string) {
 	c.t.Helper()
 	addr := func(i int) string { return strings.TrimPrefix(c.agents[i].url, "http://") }
@@ -259,9 +261,9 @@ func (c *keyCluster) hop(fields string) (int, string) {
 	return res.StatusCode, res.Header.Get("Backhand-Refused")
 }
 
-// The cluster's first key is rolled out, enforced and replaced by a second one, without any beat
-// being dropped for its encryption. Then the second key is removed too. No member is lost and no
-// request fails at any time.
+// The test adds a first key to a running cluster, enforces it, replaces it with a second key, and
+// finally turns encryption off. No request may fail and no member may be lost at any time. Until
+// the last step, no beat may be dropped because of its encryption.
 func TestKeyRotation(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -271,7 +273,8 @@ func TestKeyRotation(t *testing.T) {
 	c.rotate(one, two)
 	c.showNothing(one, two)
 	c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
-	// An agent may receive its own last plain beat after it starts encrypting.
+	// Allow one dropped unencrypted beat: an agent may receive its own last such beat after it has
+	// started to encrypt.
 	for i, f := range c.agents {
 		if n := f.gossip.Counters().Dropped[gossip.DropUnsealed]; n > 1 {
 			t.Errorf("www%d dropped %d unencrypted beats, want at most 1", i+1, n)
@@ -279,7 +282,8 @@ func TestKeyRotation(t *testing.T) {
 	}
 	c.rollBack()
 	c.end()
-	// A node that stops encrypting is trusted again after a few plain beats. See gossip.Unsealed.
+	// Do not check for dropped unencrypted beats here. When a node stops encrypting, the others
+	// drop a few of its beats before they trust it again. See gossip.Unsealed.
 	c.droppedNothing(gossip.DropSeal, gossip.DropForged, gossip.DropMalformed)
 }
 
@@ -334,7 +338,7 @@ func (c *keyCluster) rollOut(one wire.Key) {
 	})
 }
 
-// rotate replaces the key by another.
+// rotate replaces key one with key two on all agents.
 func (c *keyCluster) rotate(one, two wire.Key) {
 	all := []int{0, 1, 2}
 	c.step("the second key is added", func() {
@@ -367,7 +371,7 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 	})
 }
 
-// rollBack removes the remaining key, which is the second one.
+// rollBack turns encryption off by removing the last key from all agents.
 func (c *keyCluster) rollBack() {
 	all := []int{0, 1, 2}
 	c.step("the last key is removed by reversing the rollout", func() {

@@ -19,7 +19,7 @@ import (
 	"backhand/status"
 )
 
-// keyText returns a key file.
+// keyText returns the contents of a key file with the given keys.
 func keyText(keys ...wire.Key) string {
 	var text strings.Builder
 	for _, k := range keys {
@@ -151,7 +151,8 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 			return nil
 		})
 	}
-	// A reload that fails because of the keys has a separate finding.
+	// ofKeys returns only the findings about keys, leaving out the separate finding about a failed
+	// reload.
 	ofKeys := func() []status.Finding {
 		return slices.DeleteFunc(f.findings(time.Now()), func(v status.Finding) bool { return v.Kind != findingKeys })
 	}
@@ -241,9 +242,8 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 	}
 }
 
-// A key change on a single host, whether its first keys or a new key file, must not cut it off from
-// the cluster. The change waits until the other hosts have the keys, or until an operator who has
-// seen the affected hosts forces it.
+// Adding or replacing keys on a single host must not cut it off from the cluster. The agent
+// postpones the change until the other hosts have the keys too, or until an operator forces it.
 func TestKeyChangeCannotPartitionCluster(t *testing.T) {
 	t.Parallel()
 	c := startKeyCluster(t)

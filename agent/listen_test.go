@@ -49,7 +49,7 @@ func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, err
 	return res, string(body), err
 }
 
-// asking returns the request line and headers of a request.
+// asking returns the text of a GET request with the given header lines.
 func asking(fields ...string) string {
 	return "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
 }
@@ -211,7 +211,8 @@ func TestProxyProtocolIn(t *testing.T) {
 	}
 }
 
-// A hop that one listener trusts is not trusted on the same agent's public listener.
+// A listener with peers = false must not trust requests forwarded by other agents (hops), even
+// though another listener of the same agent does.
 func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
@@ -244,7 +245,8 @@ func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 		}
 		return fmt.Sprint(res.StatusCode, " ", body)
 	}
-	// Wait until the peer is known; the hop comes from its address, 127.0.0.1.
+	// Wait until the member has discovered the load balancer. The test's request comes from the
+	// load balancer's address, 127.0.0.1.
 	member.eventually(func() error {
 		if got := ask(inside, hop); got != "200 o1 192.0.2.7" {
 			return fmt.Errorf("inside: %s", got)
@@ -283,8 +285,8 @@ func TestOverlappingListeners(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The wildcard listener conflicts with the other process's port. The specific listener, which
-	// was closed for the attempt, must be reopened.
+	// Listening on 0.0.0.0 fails, because another socket uses the port. The agent closed its old
+	// listener for the attempt, and must reopen it.
 	if err := f.reload(listen("0.0.0.0")); err == nil || !strings.Contains(err.Error(), "the port is in use") {
 		t.Errorf("got %v", err)
 	}

@@ -17,7 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// described is a configuration with this node's description. %s is for further [node] settings.
+// described is a configuration that describes the local node. The %s stands for additional [node]
+// settings.
 const described = `cluster = "test"
 [node]
 name = "www1"
@@ -114,8 +115,8 @@ func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	f.run() // and stops
 }
 
-// A CPU speed that was measured by wall clock on a busy host is remeasured once. An accurate one is
-// kept.
+// If the CPU speed was measured while the host was busy, the agent measures it once more. It keeps
+// a measurement that was accurate.
 func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {

@@ -102,7 +102,9 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 	}
 }
 
-// In a large cluster a farm whose nodes are not in focus has no member to choose.
+// In a large cluster, an agent tracks nodes in detail only for the farms in its focus, and cannot
+// choose members of other farms. The focus must therefore include every farm that a request can
+// reach, including fallbacks.
 func TestFocusCoversAllSelectableFarms(t *testing.T) {
 	now := time.Now()
 	subset, all := chainOf(t, "auto"), chainOf(t, "byStat stat.jobs")

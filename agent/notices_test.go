@@ -32,7 +32,8 @@ func TestFailedReloadFinding(t *testing.T) {
 	}
 }
 
-// No snapshot is made while the queued beats are read, because every node would look silent in it.
+// After the process was paused, the agent must report the pause and take time to read the queued
+// beats. A snapshot made before that would show every node as silent.
 func TestPauseIsReportedAndRecoveredFrom(t *testing.T) {
 	t.Parallel()
 	f := prepare(t, "{head}")

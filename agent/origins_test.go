@@ -13,8 +13,8 @@ import (
 	"backhand/agent/internal/dnscache"
 )
 
-// An origin that expects the PROXY protocol would reject a health check without it. Other servers
-// get no PROXY header.
+// Health checks must send a PROXY protocol header to an origin that expects one, and to no other
+// server.
 func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 	origin, other := listenOn(t, "tcp", "127.0.0.1:0"), listenOn(t, "tcp", "127.0.0.1:0")
 	serve := config.Serve{Origin: &url.URL{Scheme: "http", Host: origin.Addr().String()}}

@@ -12,7 +12,8 @@ import (
 	"backhand/proxy"
 )
 
-// prover returns the hop signer of an agent that has the given keys, if any, and knows one node.
+// prover returns the hopAuthenticator, which signs and verifies forwarded requests, for an agent
+// that has the given keys and knows one other node.
 func prover(t testing.TB, mode wire.Mode, known *node.Node, keys ...wire.Key) *hopAuthenticator {
 	t.Helper()
 	var ring atomic.Pointer[wire.Keyring]
@@ -91,8 +92,8 @@ func TestHopSignatureBetweenAgents(t *testing.T) {
 	}
 }
 
-// A long-silent node counts as alive if its signature is newer than its last beat. Without keys, no
-// node does.
+// A signed request from a node whose beats have stopped proves that the node is alive, if the
+// signature is newer than its last beat. Without keys, a request proves nothing.
 func TestHopSignatureShowsSilentNodeIsAlive(t *testing.T) {
 	key := wire.NewKey(1)
 	heard := &node.Node{ID: node.ID{1}, Boot: 7, Sequence: 100}

@@ -21,7 +21,7 @@ func numbered(numbers ...byte) (nodes []*node.Node) {
 	return nodes
 }
 
-// show formats the nodes by number and marks the kept ones with a plus.
+// show lists the numbers of the nodes, with a "+" after each node whose Kept field is set.
 func show(nodes []*node.Node) string {
 	var out []string
 	for _, n := range nodes {
@@ -91,7 +91,8 @@ func TestLivenessTracker(t *testing.T) {
 	}
 }
 
-// The published copy of a kept node is reused until there is newer data about the node.
+// To mark a silent but reachable node as Kept, the tracker copies it. It must reuse that copy until
+// there is newer data about the node.
 func TestKeptNodeIsCopiedOnce(t *testing.T) {
 	k := newLivenessTracker()
 	again := func(nodes []*node.Node) *node.Node {

@@ -39,9 +39,9 @@ func block(t *testing.T, page, language string) string {
 	return piece
 }
 
-// Two hosts each run an agent, Apache and PHP as the manual describes. Visitors log in and return
-// through either host, over HTTP and HTTPS, and keep their sessions. The same holds with the older
-// chain that keeps PHP's own cookie.
+// PHP sessions that are stored in local files must survive load balancing. Two hosts each run an
+// agent, Apache and PHP as the manual describes. Visitors log in and return through either host,
+// over HTTP and HTTPS. The test also covers the older chain that uses PHP's own cookie.
 func TestPHPSessionsInFiles(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
 	program := agenttest.BuildAgent(t)
@@ -96,7 +96,8 @@ func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	}
 }
 
-// visitPHP browses the site like a visitor whose first request is for an image or for the login.
+// visitPHP browses the site as the given user. The first request is for an image if pictureFirst is
+// true, and for the login page otherwise.
 func visitPHP(t *testing.T, h *lab.Host, user string, pictureFirst bool) {
 	t.Helper()
 	jar, err := cookiejar.New(nil)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A reload can move a port from any table of the configuration to any other.
+// A reload can reassign a port from one component to another, such as from [[listen]] to [athena].
 func TestPortsMoveBetweenComponents(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -37,7 +37,7 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 	}
 }
 
-// If the reload fails for another reason, the ports that were closed for it are reopened.
+// If a reload fails after closing ports in order to reassign them, the agent must reopen them.
 func TestPortsAreRestoredAfterFailedReload(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")

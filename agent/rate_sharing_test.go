@@ -62,7 +62,8 @@ func TestRateLimitsAreHandedOver(t *testing.T) {
 		t.Errorf("status %d in the new agent, want 429", code)
 	}
 
-	// Released agents pass every note to package farm.
+	// Agents of older releases pass every gossip note to the farm store, so the store must accept a
+	// note with rate counts without an error.
 	note := appendRateNote(nil, make([]byte, 1000))
 	if err := next.farmStore.Hear(node.ID{1}, note, time.Now()); err != nil || len(note) > gossip.MaxNote {
 		t.Errorf("a note of %d bytes: %v", len(note), err)

@@ -112,7 +112,9 @@ func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 	f.eventually(func() error { return f.readiness.checkReady(t.Context()) })
 }
 
-// The member's list of peers has a name that never resolves to the load balancer's address.
+// A new load balancer must become ready although the member does not list it as a peer, because the
+// member answers its beats. When it is stopped, it must report that it is not ready, but keep
+// serving for shutdown_delay.
 func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
 	t.Parallel()
 	gossip := func(listen, peer string) string {

@@ -30,8 +30,8 @@ func (f *fixture) reloadWithAppended(text string) {
 	}
 }
 
-// waitForErrors repeats a query until its summary is want, because calls can time out on a busy
-// machine.
+// waitForErrors queries the recent errors until the summary of the report equals want. It retries
+// because calls between agents can time out on a busy machine.
 func (f *fixture) waitForErrors(q ErrorQuery, want string) (report ErrorReport) {
 	f.t.Helper()
 	f.eventually(func() (err error) {
@@ -122,7 +122,7 @@ func TestErrorsAndTopAcrossAgents(t *testing.T) {
 		return nil
 	})
 
-	// A reload keeps the data, unless it turns the lists off.
+	// The recorded errors survive a reload, unless the new configuration turns the recording off.
 	lb.reloadWithAppended("[status]\n")
 	lb.waitForErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
 	text, err := os.ReadFile(lb.file)

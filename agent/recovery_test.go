@@ -29,7 +29,8 @@ import (
 	"backhand/proxy"
 )
 
-// Temporary file cleaners remove old files, including sockets that are in use.
+// The agent must recreate its Unix sockets if they are deleted, as cleaners of temporary files do
+// even with sockets that are in use.
 func TestRemovedSocketsAreRecreated(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")
@@ -324,7 +325,7 @@ func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
 	}
 }
 
-// Another program holds the gossip port when the agent starts.
+// The agent must start even if another program is using the gossip port.
 func TestGossipPortInUseAtStartup(t *testing.T) {
 	t.Parallel()
 	hearer, listen := newEar(t), freeUDP(t)

@@ -34,7 +34,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// serveReplicas serves h on one port at 127.0.0.1 to 127.0.0.n, and returns the first server.
+// serveReplicas serves h on the same port at each of the addresses 127.0.0.1 to 127.0.0.n, and
+// returns the first server.
 func serveReplicas(t *testing.T, n int, secure bool, h func(ip string, w http.ResponseWriter, r *http.Request)) (first *httptest.Server, port string) {
 	port = "0"
 	for i := range n {
@@ -58,7 +59,8 @@ func serveReplicas(t *testing.T, n int, secure bool, h func(ip string, w http.Re
 	return first, port
 }
 
-// awaitRows waits until the rows of physicals are as wanted.
+// awaitRows waits until the status page's rows for static servers match want. Each row has the form
+// "name#id host state".
 func (f *fixture) awaitRows(want string) {
 	f.t.Helper()
 	f.eventually(func() error {
@@ -185,8 +187,8 @@ farm = "web"
 	}
 }
 
-// followedFarm runs a healthChecker in a synctest bubble, and is its name server. The farm "web"
-// has the members "app" and "other".
+// followedFarm runs a healthChecker in a synctest bubble, and acts as the name server that it
+// queries. The checked farm, "web", has the members "app" and "other".
 type followedFarm struct {
 	checker *healthChecker
 	cfg     *config.Config
@@ -267,7 +269,8 @@ func (f *followedFarm) farm() *node.Farm {
 	return f.last.Load().Farm("web")
 }
 
-// expectKeys compares the keys of the candidates of "app".
+// expectKeys checks which replicas of the member "app" are candidates for requests. want lists
+// their keys, separated by spaces.
 func (f *followedFarm) expectKeys(t *testing.T, want string) {
 	t.Helper()
 	var keys []string
@@ -281,7 +284,8 @@ func (f *followedFarm) expectKeys(t *testing.T, want string) {
 	}
 }
 
-// sessionOwners returns the keys of the members that 50 clients with the same cookie are sent to.
+// sessionOwners chooses a member for 50 clients whose session IDs all contain the given hash. It
+// returns the keys of the chosen members.
 func (f *followedFarm) sessionOwners(hash uint64) string {
 	farm, keys := f.farm(), map[string]bool{}
 	for i := range byte(50) {
@@ -385,7 +389,8 @@ func TestSRVBackupWithoutCheck(t *testing.T) {
 	}
 	await("web/app@backup.test.")
 
-	// Without a backup, the checks stop and their results no longer count.
+	// Once the backup's SRV record is removed, the checks of the replicas must stop, and their
+	// results must no longer count.
 	f.checker.mu.Lock()
 	m := f.checker.members[physicalID{"web", "app"}]
 	resolver.Store(&[]*net.SRV{primary})

@@ -23,7 +23,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// activated is the configuration and binary of an agent that inherits its listening socket.
+// activated holds the configuration and binary of an agent that inherits its listening socket, as
+// with systemd socket activation.
 type activated struct {
 	t             *testing.T
 	program, file string
@@ -63,7 +64,8 @@ type load struct {
 	wg     sync.WaitGroup
 }
 
-// newLoad starts clients that reuse their connections, and as many that open one per request.
+// newLoad starts clients that send requests continuously. Half of them reuse their connections, and
+// half open a new one for each request.
 func newLoad(t *testing.T, addr string) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{failed: make(chan error, 100), stop: stop}
@@ -133,7 +135,8 @@ func (l *load) end(t *testing.T) {
 	}
 }
 
-// The test holds the socket, as systemd does. While no agent runs, clients wait.
+// No request may be lost during a restart if the service manager holds the listening socket. The
+// test holds it as systemd would, so clients wait while no agent is running.
 func TestRestartUnderActivationLosesNothing(t *testing.T) {
 	lab.Long(t)
 	ln := listenOn(t, "tcp", "127.0.0.1:0").(*net.TCPListener)

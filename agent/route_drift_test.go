@@ -15,8 +15,8 @@ import (
 	"backhand/status"
 )
 
-// loadText loads a configuration as a starting agent does. {dir} stands for a new directory with
-// the files.
+// loadText loads a configuration as a starting agent does. It writes the given files to a new
+// directory, whose path replaces {dir} in the text.
 func loadText(t *testing.T, text string, files map[string]string) *config.Config {
 	t.Helper()
 	dir := t.TempDir()

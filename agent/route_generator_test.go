@@ -12,19 +12,23 @@ import (
 // This file generates the configurations of TestRandomRoutes. Paths have only the segments a and b,
 // so that routes and their targets often overlap.
 
-// maxRandomRoutes is the most routes in a configuration. They are numbered from 1.
+// maxRandomRoutes is the maximum number of routes in a generated configuration. Routes are numbered
+// from 1.
 const maxRandomRoutes = 6
 
 // routeSetting is a route setting that the generator can choose.
 type routeSetting struct {
 	key     string
 	percent int // how many routes have it
-	// values are TOML. {n} is the route's number and {dir} the directory of routeTester.writeFiles.
+	// values lists the possible values, in TOML. In them, {n} stands for the route's number and
+	// {dir} for the directory that routeTester.writeFiles fills.
 	values []string
-	// applies reports whether the setting is valid with the earlier ones. nil means always.
+	// applies reports whether the setting can be added to a route, given the settings chosen so
+	// far. If it is nil, the setting is always valid.
 	applies func(randomRoute) bool
-	// admit gives a client the credentials for this access rule in all routes but the one with the
-	// number except. It is nil for other settings, and for a rate, which no test client exceeds.
+	// admit gives a client the credentials to pass this access rule on every route except the one
+	// numbered except. It is nil for settings that are not access rules, and for rate limits, which
+	// no test client exceeds.
 	admit func(c *testClient, except int)
 }
 
@@ -113,7 +117,7 @@ func quoted(values ...string) []string {
 	return values
 }
 
-// has returns a test for a route that has one of the settings.
+// has returns a function that reports whether a route has any of the given settings.
 func has(keys ...string) func(randomRoute) bool {
 	return func(r randomRoute) bool {
 		return slices.ContainsFunc(keys, func(key string) bool { return r[key] != "" })
@@ -136,8 +140,9 @@ func forwards(r randomRoute) bool {
 // randomRoute holds the TOML values of a route by setting.
 type randomRoute map[string]string
 
-// randomConfig is a generated configuration. The farms web and api have a static server each, own
-// is served by the local origin, and down has no member and falls back to another farm.
+// randomConfig is a generated configuration with four farms. The farms "web" and "api" each have
+// one static server, and "own" is served by the local origin. The farm "down" has no members and
+// falls back to another farm.
 type randomConfig struct {
 	routes        []randomRoute // route number n is routes[n-1]
 	fallback      string
@@ -168,8 +173,8 @@ func newRandomConfig(rng *rand.Rand) randomConfig {
 
 func (r randomRoute) path() string { return strings.Trim(r["path"], "'") }
 
-// withoutAccessRules returns a configuration in which no route refuses or answers a request. The
-// origin learns the numbers of the routes that a request has matched.
+// withoutAccessRules returns a copy of the configuration in which no route refuses a request or
+// responds itself. In the copy, a header tells the origin which routes a request has matched.
 func (c randomConfig) withoutAccessRules() randomConfig {
 	routes := c.routes
 	c.routes = nil

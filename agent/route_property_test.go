@@ -32,8 +32,9 @@ import (
 
 var routeSeeds = flag.String("routes.seeds", "1-15", "the seeds of TestRandomRoutes, as FIRST-LAST")
 
-// TestRandomRoutes combines route settings at random, and requires that check, reload, explain and
-// real requests agree. A failure prints the seed and the routes.
+// TestRandomRoutes generates configurations with random route settings. For each one, the commands
+// check, reload and explain must agree with what happens to real requests. A failure prints the
+// seed and the routes.
 func TestRandomRoutes(t *testing.T) {
 	var first, last uint64
 	if _, err := fmt.Sscanf(*routeSeeds, "%d-%d", &first, &last); err != nil {
@@ -56,7 +57,8 @@ func TestRandomRoutes(t *testing.T) {
 	}
 }
 
-// A field of config.Route that never varies belongs to a setting that routeSettings lacks.
+// The generator must cover every route setting. If a field of config.Route has the same value in
+// all generated routes, its setting is missing from routeSettings.
 func TestRandomRoutesUseEverySetting(t *testing.T) {
 	rt := newRouteFiles(t)
 	firstValues, varies := map[string]string{}, map[string]bool{}
@@ -96,7 +98,8 @@ func TestRandomRoutesUseEverySetting(t *testing.T) {
 	}
 }
 
-// routeTester runs one agent, which reloads each configuration, and its origins.
+// routeTester runs one agent and its origins. The agent is reloaded with each generated
+// configuration.
 type routeTester struct {
 	*fixture
 	filesDir     string
@@ -108,7 +111,7 @@ type routeTester struct {
 	valid, bypasses, examples, failures int
 }
 
-// newRouteFiles returns a tester that can only load configurations.
+// newRouteFiles returns a routeTester without a running agent, which can only parse configurations.
 func newRouteFiles(t *testing.T) *routeTester {
 	rt := &routeTester{fixture: prepare(t, ""), filesDir: t.TempDir()}
 	rt.ports = map[string]string{"http": portIn(strings.TrimPrefix(rt.url, "http://")), "https": portIn(freePort(t))}
@@ -122,7 +125,8 @@ func newRouteFiles(t *testing.T) *routeTester {
 		t.Cleanup(s.Close)
 		rt.placeholders = append(rt.placeholders, "{"+farm+"}", s.URL)
 	}
-	// The session except/N is valid for the services of all routes but number N.
+	// This authentication service accepts any Session header, except that it rejects the value
+	// "except/N" for route number N.
 	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if session := r.Header.Get("Session"); session == "" || session == "except"+r.URL.Path {
 			w.WriteHeader(http.StatusForbidden)
@@ -159,8 +163,9 @@ func newRouteTester(t *testing.T) *routeTester {
 	return rt
 }
 
-// writeFiles writes the files that routeSettings name. The client 10.A.D.1 fails the allow of route
-// A and the deny of route D, and the user exceptN is unknown to route N.
+// writeFiles writes the address lists and user files that routeSettings refers to. The client
+// address 10.A.D.1 is missing from the allow list of route A, and is on the deny list of route D.
+// The user "exceptN" is known to all routes except route N.
 func (rt *routeTester) writeFiles() {
 	files := map[string]string{"page.html": "sorry"}
 	hash := sha1.Sum([]byte(testPassword))
@@ -215,7 +220,8 @@ func clientWithoutCredentials() testClient {
 	return testClient{address: [4]byte{10, failsAll, failsAll, 1}, header: http.Header{}}
 }
 
-// clientWithCredentials returns a client that passes all rules but the given ones of one route.
+// clientWithCredentials returns a client that passes every access rule, except the rules named by
+// exceptKeys on the route numbered exceptRoute.
 func clientWithCredentials(exceptRoute int, exceptKeys ...string) testClient {
 	c := clientWithoutCredentials()
 	for _, s := range routeSettings {
@@ -288,7 +294,8 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 	return r
 }
 
-// question describes q for explain, which assumes that a client has all credentials.
+// question converts a test request to the input for explain. Explain assumes that the client has
+// all credentials.
 func (rt *routeTester) question(q testRequest) Question {
 	return Question{
 		Method: q.method, Scheme: q.scheme, Host: q.host + ":" + rt.ports[q.scheme], Target: q.target,
@@ -345,7 +352,8 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 	return rt.findSilentBypass(c, seen, warnings)
 }
 
-// compareWithExplanation checks that requests with and without credentials behave as explained.
+// compareWithExplanation checks that the real responses to a request, with and without credentials,
+// match what explain predicted.
 func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) error {
 	e, got := o.explained, o.anonymous
 	if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return needsCredentials(m.Key) }) {
@@ -367,7 +375,7 @@ func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) err
 	return nil
 }
 
-// accessRule is a setting of the route with the given number.
+// accessRule identifies an access rule by its route's number and its setting's name.
 type accessRule struct {
 	route int
 	key   string
@@ -389,8 +397,9 @@ var (
 	inheritAdvice = regexp.MustCompile(`line (\d+).*add inherit = true to that route`)
 )
 
-// checkExamples checks that the example of each warning reaches an origin without the rules that
-// the warning names. It returns these rules.
+// checkExamples verifies the warnings that an access rule can be bypassed. The example request in
+// each warning must really reach an origin without passing the rule. It returns the rules that the
+// warnings name.
 func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned []accessRule, _ error) {
 	for _, w := range cfg.Access.Warnings {
 		m := bypassWarning.FindStringSubmatch(w.Text)
@@ -436,8 +445,9 @@ func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned
 	return warned, nil
 }
 
-// findSilentBypass looks for a request without credentials that reached the same destination as a
-// request that a rule refused, although there is no warning about that rule.
+// findSilentBypass returns an error if an access rule can be bypassed without a warning about it. A
+// bypass is a request without credentials that reaches the same destination as a request that the
+// rule refused.
 func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warned []accessRule) error {
 	reached := map[string][]observation{}
 	for _, o := range seen {
@@ -462,7 +472,8 @@ func (rt *routeTester) findSilentBypass(c randomConfig, seen []observation, warn
 	return nil
 }
 
-// terminalRoute returns the route that decided the destination, or nil.
+// terminalRoute returns the route, among those with the given numbers, that decides where a request
+// goes. It returns nil if there is none.
 func (c randomConfig) terminalRoute(routes []int) randomRoute {
 	for _, n := range routes {
 		if has("farm", "to", "split")(c.routes[n-1]) {
@@ -472,7 +483,8 @@ func (c randomConfig) terminalRoute(routes []int) randomRoute {
 	return nil
 }
 
-// protectingRules returns the rules that keep a request from its destination.
+// protectingRules returns the access rules that stand between the observed request and its
+// destination.
 func (c randomConfig) protectingRules(o observation) []accessRule {
 	if t := c.terminalRoute(o.unprotected.routes); strings.Contains(t["farm"]+t["to"], "down") {
 		return nil // a rule does not protect a fallback
@@ -496,15 +508,17 @@ func (c randomConfig) protectingRules(o observation) []accessRule {
 	return rules
 }
 
-// refuses reports whether the route's response protects a path.
+// refuses reports whether the route blocks requests with a fixed 4xx response. An unconditional
+// response for "/" does not count, because it is only a default.
 func (r randomRoute) refuses() bool {
 	return strings.HasPrefix(r["answer"], "4") && (r.path() != "/" || r.isConditional())
 }
 
 func (r randomRoute) isConditional() bool { return has("files", "when", "path_regex", "host_regex")(r) }
 
-// isOtherSite reports whether the open request's host has its own route for the refused path, which
-// leads elsewhere, and a route for all hosts serves the open request.
+// isOtherSite reports whether the refused request and the admitted one (open) belong to different
+// sites, so that the second is not a bypass. That is so if a route for all hosts served the
+// admitted request, and its host has its own route that sends the refused path elsewhere.
 func (c randomConfig) isOtherSite(seen []observation, refused, open observation) bool {
 	return c.terminalRoute(open.unprotected.routes)["host"] == "" && slices.ContainsFunc(seen, func(o observation) bool {
 		return o.host == open.host && o.scheme == refused.scheme && o.target == refused.target &&
@@ -514,8 +528,8 @@ func (c randomConfig) isOtherSite(seen []observation, refused, open observation)
 
 var fixedTargetPath = regexp.MustCompile(`^'(?:http://\w+)?([\w/]*)`)
 
-// shouldProtect reports whether the rule that refused one request is meant for the other too. The
-// exceptions are those in contrib/docs/security.md.
+// shouldProtect reports whether a rule that refused one request should also have refused another
+// request (open) to the same destination. The exceptions are listed in contrib/docs/security.md.
 func (c randomConfig) shouldProtect(rule accessRule, refused, open observation) bool {
 	guard, by := c.routes[rule.route-1], c.terminalRoute(open.unprotected.routes)
 	isHidden := guard["answer"] == "404" && !guard.isConditional()

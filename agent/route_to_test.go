@@ -23,8 +23,8 @@ func moved(t *testing.T, name string) *httptest.Server {
 	return s
 }
 
-// As in mod_athena, a farm name in a mapped URL is replaced and the path is kept. Other hosts are
-// left unchanged.
+// As in mod_athena, if the host in route.to is the name of a farm, it is replaced by a member's
+// address and the path is kept. Any other host is used as written.
 func TestAthena11FarmInAMappedURLIsReplacedAndAnotherHostIsUntouched(t *testing.T) {
 	t.Parallel()
 	app, other := moved(t, "app"), moved(t, "other")
@@ -48,7 +48,7 @@ func TestAthena11FarmInAMappedURLIsReplacedAndAnotherHostIsUntouched(t *testing.
 		}
 	}
 
-	// The host has states and is chosen like a farm with one member.
+	// The Athena API treats a plain host in route.to like a farm with one member.
 	if got := a.good("/athena/balance?" + host + ",f=url"); got != other.URL+"\n" {
 		t.Errorf("the query returned %q, want the host's URL", got)
 	}

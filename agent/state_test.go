@@ -95,7 +95,8 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	dir := t.TempDir()
 	first := openForTest(t, dir, time.Now())
 	first.close()
-	// A directory in the file's place blocks even root.
+	// Make the writes fail by putting a directory in each file's place. Unlike permissions, this
+	// works even if the test runs as root.
 	for _, name := range []string{"boot", "member"} {
 		_ = os.Remove(filepath.Join(dir, name))
 		if err := os.MkdirAll(filepath.Join(dir, name, "x"), 0o700); err != nil {

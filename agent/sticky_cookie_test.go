@@ -78,8 +78,8 @@ func (s *shopper) get(path string) string {
 	return strings.TrimSpace(firstLine)
 }
 
-// comesTo waits for the wanted response, because state updates affect requests after a short delay.
-// It then checks that the response stays the same.
+// comesTo requests the path until the response is want, because state updates take effect after a
+// short delay. It then checks that further requests get the same response.
 func (s *shopper) comesTo(f *fixture, path, want string) {
 	s.t.Helper()
 	f.eventually(func() error {
@@ -146,7 +146,7 @@ func TestApplicationCookie(t *testing.T) {
 		t.Fatalf("the login returned %q, want app1 user=false sees=false", got)
 	}
 	who.comesTo(f, "/x", "app1 user=true sees=true")
-	// Another client, which always sends the cookie that it received.
+	// A second client also gets a cookie at login, and sends it back with its later requests.
 	newShopper(t, f.url).comesTo(f, "/login", "app1 user=true sees=true")
 
 	is("h=app1,u=down") // with "stay", another member takes over and does not see the cookie
@@ -167,8 +167,8 @@ func TestApplicationCookie(t *testing.T) {
 	rich.get("/login")
 	rich.comesTo(f, "/x", "gold1 user=true sees=true")
 
-	// With a new key beside the old one, both are valid. Once the old key is removed, its cookies
-	// are not.
+	// While the key file has both the new and the old key, cookies signed with either are valid.
+	// Once the old key is removed, the cookies signed with it are rejected.
 	use(newKey + "\n" + key + "\n")
 	reload(t, f)
 	who.comesTo(f, "/x", "app1 user=true sees=true")

@@ -32,7 +32,8 @@ func recipe(t *testing.T, with string) string {
 	return ""
 }
 
-// Each protocol that the manual lists can be upgraded to by a POST with a body, as its clients do.
+// For each protocol that the manual lists, a POST with a body must be able to upgrade the
+// connection, as that protocol's clients do.
 func TestManualProtocolUpgradeExamples(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +77,8 @@ func TestTrailersReachCurl(t *testing.T) {
 	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Trailer", "Grpc-Status")
 		_, _ = io.WriteString(w, r.URL.Path)
-		// Otherwise Content-Length is set and curl does not wait for trailers.
+		// Flush now. Otherwise net/http would set Content-Length, and curl would not wait for
+		// trailers.
 		_ = http.NewResponseController(w).Flush()
 		w.Header().Set("Grpc-Status", "0")
 		w.Header().Set(http.TrailerPrefix+"X-Not-Announced", "1")

@@ -13,7 +13,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// With an external URL, Prometheus adds the public prefix to its redirects. Without, it does not.
+// Prometheus must work when it is proxied under a path prefix. The test runs it twice: with
+// --web.external-url it adds the prefix to its redirects itself, and without that flag it does not.
 func TestPrometheusUnderSubPath(t *testing.T) {
 	lab.Need(t, "prometheus")
 	t.Parallel()

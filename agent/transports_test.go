@@ -34,11 +34,11 @@ func newEar(t *testing.T) *ear {
 	return &ear{t: t, conn: c, addr: c.LocalAddr().(*net.UDPAddr).AddrPort()}
 }
 
-// hears waits for a beat that arrives after the call.
+// hears waits for a new beat, and checks that it comes from the given address.
 func (e *ear) hears(from netip.AddrPort) {
 	e.t.Helper()
 	for e.next(time.Millisecond) != (netip.AddrPort{}) {
-		// This one arrived earlier.
+		// Discard the beats that arrived before this call.
 	}
 	if got := e.next(10 * time.Second); got != from {
 		e.t.Fatalf("a beat came from %v, want %v", got, from)
@@ -110,7 +110,7 @@ func TestReloadOfPeers(t *testing.T) {
 	}
 	second.hears(listen)
 
-	// A port that cannot be opened changes nothing.
+	// A reload to a port that is in use must fail and leave the old settings in place.
 	if err := reload(gossipText(second.addr, "", first)); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("port in use: got %v, want \"address already in use\"", err)
 	}

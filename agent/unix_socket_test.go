@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// atSocket serves HTTP/1.1 and h2c on a Unix socket and echoes the request. Its health check passes
-// for only one Host.
+// atSocket starts a server on a Unix socket that echoes requests over HTTP/1.1 and h2c. It passes
+// health checks only if they have one specific Host header.
 func atSocket(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", file)

@@ -22,7 +22,8 @@ func TestAddPrediction(t *testing.T) {
 			m.Live.Predict(m.Node.Sequence) // as the proxy does when it forwards the request
 			got += m.Name + " "
 		}
-		// One predicted request uses all the idle time of a host with one CPU.
+		// The expected choices differ by sort function. For byCPU, a single predicted request uses
+		// up all the idle time of a host with one CPU.
 		want := map[string]string{
 			"byLoad": "www1 www2 www1 www2 ", "byBusyChildren": "www1 www1 www2 www1 ", "byCPU": "www1 www2 www3 www1 ",
 		}[sort]

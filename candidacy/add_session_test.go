@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// cookieFor runs step and returns the Set-Cookie value for a response from m.
+// cookieFor runs the given chain step for req. It returns the Set-Cookie value that the agent would
+// add to a response from member m.
 func cookieFor(req *candidacy.Request, m *node.Member, step string) string {
 	selectFrom(req, step)
 	return req.Session.Line(req, m)
@@ -110,9 +111,9 @@ func Example_addSession() {
 	//   www2 (cookie BACKHAND=m5a36c2549999ab75)
 }
 
-// Each case gives the client's cookies, whether the response sets the same cookie name, and the
-// cookie that the agent then sets. M stands for the cookie value of the responding member, O for
-// that of another member.
+// The agent's session cookie must never overwrite an application cookie with the same name. In the
+// table, M stands for the cookie value of the member that responds, and O for that of another
+// member.
 func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2")
 	marks := strings.NewReplacer("M", sessionValue(f, "www1"), "O", sessionValue(f, "www2"))
@@ -155,8 +156,8 @@ func sessionValue(f *node.Farm, name string) string {
 	return mark
 }
 
-// A response to one request may be in flight while another sets the application's cookie. So after
-// the first conflict, the agent never sets that name again.
+// Once the application has set a cookie with the name of the session cookie, the agent must never
+// use that name again. Otherwise a concurrent response could overwrite the application's cookie.
 func TestAddSessionRemembersNameConflict(t *testing.T) {
 	f := candidacytest.Cluster("www1")
 	chain := candidacytest.Chain(candidacy.Builtin(), "addSession srv")

@@ -12,7 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// hundredMembers returns a farm of 100 members. One is self, and some have stale beats.
+// hundredMembers returns a farm of 100 members. One member is the local node, and some members have
+// not sent a beat recently.
 func hundredMembers() *node.Farm {
 	var b strings.Builder
 	b.WriteString("self www000\n")
@@ -27,7 +28,8 @@ func classicChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}
 }
 
-// raceDetector reports whether the race detector is on. It makes sync.Pool drop items at random.
+// raceDetector reports whether the race detector is on. The detector makes sync.Pool drop items at
+// random, which causes extra allocations.
 func raceDetector() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
@@ -38,8 +40,8 @@ func TestDecisionsDoNotAllocate(t *testing.T) {
 	f := hundredMembers()
 	chains := [][]string{classicChain(), candidacy.DefaultChain()}
 	for _, s := range candidacy.Builtin().Specs() {
-		// Package regexp uses a sync.Pool, which drops items under the race detector.
-		// TestByExprAllocatesLittle covers byExpr.
+		// Skip byHostname, because it uses package regexp, which allocates under the race detector.
+		// Skip byExpr, because TestByExprAllocatesLittle covers it.
 		if s.Name != "byHostname" && s.Name != "byExpr" {
 			chains = append(chains, []string{s.Example})
 		}

@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// physicalStates returns all combinations of mod_athena's three independent states of a physical.
+// physicalStates returns every combination of the three states that mod_athena keeps for a static
+// server (a "physical"): on or off, up or down, and in or out.
 func physicalStates() []string {
 	var all []string
 	for i := range 8 {
@@ -26,8 +27,9 @@ func physicalStates() []string {
 	return all
 }
 
-// athenaFarm returns a farm with one physical in each state, and reports by name which are
-// ineligible. Only the first is eligible. All have attractive metrics: idle, fast and labelled.
+// athenaFarm returns the description of a farm with one static server in each possible state, and
+// the names of the servers that must not be chosen. Only the first server is eligible. All servers
+// are idle, fast and labelled, so that only their state can exclude them.
 func athenaFarm() (text string, ineligible map[string]bool) {
 	var b strings.Builder
 	ineligible = map[string]bool{}
@@ -57,8 +59,8 @@ func athenaChains() [][]string {
 	return chains
 }
 
-// As in mod_athena, any one of off, down and out makes a physical ineligible, regardless of the
-// chain and the client's session.
+// A static server in the state off, down or out is never chosen, whatever the chain or the client's
+// session. mod_athena behaves the same way.
 func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 	physicals, ineligible := athenaFarm()
 	for _, farm := range []struct {
@@ -87,8 +89,8 @@ func TestAthena09IneligiblePhysicalIsNeverChosen(t *testing.T) {
 	}
 }
 
-// chosenBy returns every member that a chain selects over many requests, including requests with a
-// session and retries, both with and without precomputation.
+// chosenBy runs a chain for many requests and returns every member that it selects. The requests
+// include retries and requests with a session. The chain runs with and without precomputation.
 func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 	t.Helper()
 	var all []*node.Member
@@ -110,8 +112,8 @@ func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 	return all
 }
 
-// sessionCookies returns the cookies of a client whose session is on m, in both formats: the
-// member's address and the value that addSession sets.
+// sessionCookies returns the cookies of a client whose session is on member m. It includes both
+// supported formats: the member's address, and the value that addSession sets.
 func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields {
 	addr, _ := m.Addr()
 	plain := fmt.Sprintf("%x", addr.AsSlice())
@@ -121,8 +123,8 @@ func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields
 	return candidacytest.Fields{Cookie: []string{"PHPSESSID=" + plain, marked}}
 }
 
-// mixedFarm has nodes, whose metrics come from beats, and physicals, whose metrics are pushed or
-// measured by this agent.
+// mixedFarm describes a farm with both kinds of member. Nodes announce their metrics in beats. The
+// metrics of static servers ("physicals") are pushed to this agent or measured by it.
 const mixedFarm = `
 	self www1 load=1 stat.queue=4
 	www2 load=3 age=1s stat.queue=1 stat.a.b=7
@@ -135,8 +137,8 @@ const mixedFarm = `
 	physical app5 drain=update stat.queue=0
 `
 
-// Every chain handles nodes and physicals together: it returns only members of the farm, each at
-// most once, and Explain works for both kinds.
+// Every chain must handle a farm that has both nodes and static servers. The chain returns only
+// members of the farm, each at most once, and Explain works for both kinds of member.
 func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 	for _, steps := range athenaChains() {
 		for _, ahead := range []bool{false, true} {
@@ -164,7 +166,7 @@ func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 	}
 }
 
-// Pushed statistics sort physicals together with nodes that have the same statistic.
+// Static servers and nodes that have the same pushed statistic are sorted together by its value.
 func TestAthenaPushedStatsSortPhysicals(t *testing.T) {
 	checkRows(t, []row{
 		{

@@ -35,7 +35,8 @@ func TestByBusyChildren(t *testing.T) {
 	})
 }
 
-// Requests start while the chain sorts. No member may be lost or duplicated.
+// The sort must not lose or duplicate a member if new requests change the members' metrics while it
+// runs.
 func TestByBusyChildrenToleratesChangingMetrics(t *testing.T) {
 	f := candidacytest.Cluster("physical app1\nphysical app2\nphysical app3\nphysical app4")
 	done, stopped := make(chan struct{}), make(chan struct{})

@@ -60,7 +60,7 @@ func TestByCapacity(t *testing.T) {
 	}
 }
 
-// Every position is drawn by weight from the remaining members, not only the first.
+// byCapacity must shuffle the whole list by weight, not only choose the first member by weight.
 func TestByCapacityShufflesAll(t *testing.T) {
 	f := candidacytest.Cluster("www1 slots=6\nwww2 slots=3\nwww3 slots=1")
 	second := map[string]int{}
@@ -69,8 +69,8 @@ func TestByCapacityShufflesAll(t *testing.T) {
 		got := ordered(t, f, seed, "byCapacity")
 		second[got[5:9]]++
 	}
-	// www2 is second if www1 is drawn first and www2 beats www3, or www3 is drawn first and www2
-	// beats www1.
+	// There are two ways for www2 to be second: the order starts with www1, www2 or with www3,
+	// www2. Add the probabilities of both.
 	want := 0.6*3/4 + 0.1*3/9
 	if got := float64(second["www2"]) / requests; math.Abs(got-want) > 5*math.Sqrt(want*(1-want)/requests) {
 		t.Errorf("www2 was the second for %.3f of the requests, want %.3f", got, want)

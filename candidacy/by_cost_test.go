@@ -31,8 +31,9 @@ func TestByCost(t *testing.T) {
 	})
 }
 
-// Metrics from a real mod_backhand cluster: with a high-water mark that never fell, the overloaded
-// host never sorted last.
+// byCost scales each load by the highest load seen (the high-water mark). The overloaded host www2
+// must sort last with a current mark, but does not with a stale, very high mark. The metrics come
+// from a real mod_backhand cluster.
 func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
 	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {

@@ -185,8 +185,8 @@ func TestByExprRejectsInvalidExpressions(t *testing.T) {
 	checkErrors(t, full)
 }
 
-// A condition that depends only on the snapshot is evaluated once for all requests. Other
-// expressions are evaluated per request.
+// A byExpr condition that depends only on the cluster snapshot is evaluated once for all requests.
+// Other expressions are evaluated for each request.
 func TestByExprIsPrecomputedWhenPossible(t *testing.T) {
 	for step, want := range map[string]candidacy.Ahead{
 		`byExpr load1 < 2 && zone == "a" && has("gpu")`: candidacy.Once,
@@ -225,8 +225,8 @@ func TestByExprDetectsHerding(t *testing.T) {
 	}
 }
 
-// The expression library allocates an interface value for each number that it loads or computes. A
-// condition that depends only on the snapshot costs nothing per request.
+// The test limits the allocations of byExpr per request. The expression library allocates once for
+// each number that it loads or computes, so only a precomputed condition allocates nothing.
 func TestByExprAllocatesLittle(t *testing.T) {
 	for step, limit := range map[string]float64{
 		`byExpr load1 / cpus`:                2 * 100,

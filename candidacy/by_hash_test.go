@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// chosenFor returns the name of the member chosen for each of the given number of paths.
+// chosenFor runs "byHash path" for the given number of different paths. It returns a map from each
+// path to the name of the chosen member.
 func chosenFor(f *node.Farm, paths int) map[string]string {
 	c := candidacytest.Chain(candidacy.Builtin(), "byHash path")
 	out := map[string]string{}
@@ -62,8 +63,8 @@ func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
 }
 
 func TestByHashIsTheSameOnEveryHost(t *testing.T) {
-	// Agents of all versions must agree on the order, because it determines which member gets a
-	// key.
+	// The order of byHash must never change, because agents of different versions must send the
+	// same key to the same member.
 	f := candidacytest.Cluster("www1\nwww2\nwww3\nphysical app1")
 	if got := ordered(t, f, 1, "byHash path"); got != ordered(t, f, 2, "byRandom", "byHash path") {
 		t.Errorf("result depends on the input order: %s", got)

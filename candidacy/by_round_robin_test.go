@@ -19,12 +19,12 @@ func newRoundRobin(cluster string) (*candidacy.Chain, *candidacy.Request) {
 	return chain, candidacytest.Request(candidacytest.Cluster(cluster))
 }
 
-// chooseMember makes one decision.
+// chooseMember runs the chain once and returns the chosen member. Members in tried are excluded.
 func chooseMember(c *candidacy.Chain, req *candidacy.Request, tried ...*node.Member) *node.Member {
 	return c.Select(req, c.AppendCandidates(nil, req, tried))[0]
 }
 
-// countChoices makes n decisions and counts them by member name.
+// countChoices runs the chain n times and returns how often each member was chosen.
 func countChoices(c *candidacy.Chain, req *candidacy.Request, n int) map[string]int {
 	counts := map[string]int{}
 	for range n {

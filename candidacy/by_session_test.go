@@ -127,8 +127,8 @@ func TestBySessionSkipsTriedMembers(t *testing.T) {
 	}
 }
 
-// A session on an ineligible physical goes to that physical's configured fallback, never to another
-// physical's.
+// If a client's session is on an ineligible static server, the request goes to the fallback that is
+// configured for that server. The fallbacks of other servers are never used.
 func TestBySessionUsesFallback(t *testing.T) {
 	const forwards = " forward_off=http://sorry.example.com/off forward_down=spare"
 	for _, row := range []struct {
@@ -169,8 +169,8 @@ func TestBySessionUsesFallback(t *testing.T) {
 	}
 }
 
-// A retry does not go back to a draining physical that was already tried, or to its fallback. The
-// chain picks another member.
+// A client's session is on a draining static server that is unreachable. The retry must go to
+// another member of the farm, not to the same server or to its fallback.
 func TestBySessionWithUnreachableDrainingPhysical(t *testing.T) {
 	f := candidacytest.Cluster("www1\nphysical app2 drain forward_off=spare forward_down=spare")
 	req := candidacytest.Request(f)

@@ -22,7 +22,7 @@ func TestBySlowStart(t *testing.T) {
 		{"new physical", "www1\nphysical app1 since=15s", "bySlowStart", map[string]float64{"www1": 1, "app1": 0.5}},
 		{"the only member is always kept", "www1 since=0s", "bySlowStart", map[string]float64{"www1": 1}},
 		{"if all are new, all stay", "www1 since=0s\nwww2 since=0s", "bySlowStart", map[string]float64{"www1": 1, "www2": 1}},
-		{ // 1/4 each: only www1, only www2, both, neither (which keeps both)
+		{ // The step picks www1, www2, both or neither equally often. Picking neither keeps both.
 			"if all would be dropped, all stay", "www1 since=15s\nwww2 since=15s", "bySlowStart",
 			map[string]float64{"www1": 0.75, "www2": 0.75},
 		},
@@ -37,7 +37,7 @@ func TestBySlowStart(t *testing.T) {
 				}
 			}
 			for _, m := range req.Farm.Members {
-				if diff := left[m.Name] - row.want[m.Name]; diff > 0.04 || diff < -0.04 { // five standard deviations
+				if diff := left[m.Name] - row.want[m.Name]; diff > 0.04 || diff < -0.04 { // allow five standard deviations
 					t.Errorf("%s is kept for %.3f of the requests, want %.3f", m.Name, left[m.Name], row.want[m.Name])
 				}
 			}

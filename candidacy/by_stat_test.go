@@ -62,7 +62,8 @@ func TestByStatWithPushedStats(t *testing.T) {
 	}
 }
 
-// Pushed statistics change between snapshots, so a precomputed result is valid for only one.
+// Pushed statistics can change between cluster snapshots, so a chain must not reuse a result that
+// it precomputed for an earlier snapshot.
 func TestPushedStatsAreRereadPerSnapshot(t *testing.T) {
 	for _, text := range []string{"byStat stat.queue <3", `byExpr stat("queue") < 3`} {
 		c := candidacytest.Chain(candidacy.Builtin(), text)

@@ -19,7 +19,8 @@ func identicalNodes(n int) string {
 	return b.String()
 }
 
-// subset returns the members that step keeps on a front with the given ID and traffic share.
+// subset returns the members that the given chain step keeps. The step runs on a load balancer
+// whose ID is front and which handles the given share of the cluster's traffic.
 func subset(f *node.Farm, front uint64, share float64, step string) []*node.Member {
 	f.Front, f.Share = front, share
 	return selectFrom(candidacytest.Request(f), step)
@@ -40,7 +41,7 @@ func TestBySubset(t *testing.T) {
 			common++
 		}
 	}
-	if common < 10 || common > 31 { // 64*64/200 = 20
+	if common < 10 || common > 31 { // expect about 64*64/200 = 20 common members
 		t.Errorf("two fronts have %d of 64 members in common, want about 20", common)
 	}
 	if !slices.IsSortedFunc(a, func(x, y *node.Member) int { return strings.Compare(x.Name, y.Name) }) {
@@ -57,8 +58,9 @@ func TestBySubset(t *testing.T) {
 	}
 }
 
-// Each member is in about the same number of subsets. When a member is removed, each subset that
-// had it gains exactly one new member, and the others do not change.
+// Each load balancer uses a subset of the members, and all members must be in about the same number
+// of subsets. When a member is removed, each subset that contained it gains exactly one new member.
+// The other subsets do not change.
 func TestSubsetsAreFairAndStable(t *testing.T) {
 	f := candidacytest.Cluster(identicalNodes(100))
 	count := map[*node.Member]int{}
@@ -71,7 +73,7 @@ func TestSubsetsAreFairAndStable(t *testing.T) {
 		}
 	}
 	for m, n := range count {
-		if n < 20 || n > 65 { // 40 expected
+		if n < 20 || n > 65 { // each member should be in about 40 subsets
 			t.Errorf("%s is in %d of 400 subsets, want about 40", m.Name, n)
 		}
 	}

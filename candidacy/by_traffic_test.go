@@ -14,8 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// A loadReport is the load that a member reported some time ago, while own requests from this front
-// were in flight to it.
+// A loadReport describes the load that a member reported to this load balancer. The field ago is
+// the age of the report, and own is the number of requests that this load balancer had in flight to
+// the member at that time.
 type loadReport struct {
 	member        string
 	n, slots, mu  float64
@@ -256,7 +257,8 @@ func TestAutoIsLeastConnectionsForStaticServers(t *testing.T) {
 	})
 }
 
-// If many load balancers replaced their own observations with the same beat, they would herd.
+// A member's beat eventually replaces the load that the member reported in a response. This must
+// take longer if there are many load balancers, or they would all choose the same member at once.
 func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 	for _, c := range []struct {
 		step string

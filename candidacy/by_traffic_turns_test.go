@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// countFirstPath sends requests for the paths in a loop, one at a time, and counts the members that
-// get the first path.
+// countFirstPath requests all the paths in order and repeats that the given number of times. It
+// returns how often each member was chosen for paths[0].
 func countFirstPath(f *node.Farm, loops int, paths []string, steps ...string) map[string]int {
 	chain, counts := candidacytest.Chain(candidacy.Builtin(), steps...), map[string]int{}
 	for i := range loops * len(paths) {
@@ -26,8 +26,8 @@ func countFirstPath(f *node.Farm, loops int, paths []string, steps ...string) ma
 	return counts
 }
 
-// With one rotation for all requests, a page and its three assets would each always go to the same
-// member.
+// Idle members must take turns separately for each class of request. With a single rotation over
+// four members, a page with three assets would always be served by the same member.
 func TestIdleMembersTakeTurnsInEachClass(t *testing.T) {
 	f := candidacytest.Cluster("a slots=2 mu=10\nb slots=16 mu=11\nc slots=4 mu=30\nd slots=4 mu=10")
 	got := countFirstPath(f, 40, []string{"/", "/a.js", "/b.js", "/c.js"}, "auto")

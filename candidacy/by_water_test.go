@@ -14,13 +14,14 @@ func TestByWater(t *testing.T) {
 		want                map[string]float64
 	}{
 		{
-			// 10 in flight plus 10 expected on two equal members: the target is 10 each, and they
-			// have 8 and 2.
+			// With 10 requests in flight and 10 more expected, each member should end up with 10.
+			// So www1 gets 2 of the new requests and www2 gets 8.
 			"less loaded member gets more", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater",
 			map[string]float64{"www1": 0.2, "www2": 0.8},
 		},
 		{
-			// Level (10+30)/20 = 2 s: 20 each.
+			// With 10 requests in flight and 30 more expected, each member should end up with 20.
+			// So www1 gets 12 of the new requests and www2 gets 18.
 			"longer horizon evens out more slowly", "www1 mu=10 inflight=8 arrivals=5\nwww2 mu=10 inflight=2 arrivals=5", "byWater 3",
 			map[string]float64{"www1": 0.4, "www2": 0.6},
 		},
@@ -29,7 +30,8 @@ func TestByWater(t *testing.T) {
 			map[string]float64{"www1": 0.4, "www2": 0.6},
 		},
 		{
-			// Level (6+6)/(30+10) = 0.3 s: 9 and 3.
+			// The 6 requests in flight and the 6 expected ones are split by capacity, 9 to 3. So
+			// each member gets 3 of the new requests.
 			"more capacity allows more load", "www1 slots=3 mu=10 inflight=6 arrivals=3\nwww2 slots=1 mu=10 inflight=0 arrivals=3", "byWater",
 			map[string]float64{"www1": 0.5, "www2": 0.5},
 		},
@@ -46,7 +48,8 @@ func TestByWater(t *testing.T) {
 			map[string]float64{"www1": 0.75, "www2": 0.25},
 		},
 		{
-			// Only www1 determines the level, 1 s. The target is 10 each, and app1 has 5.
+			// The 10 requests expected at www1 set a target of 10 for each member. app1 already has
+			// 5, so it has room for 5 and www1 for 10.
 			"outstanding requests count for a physical", "www1 mu=10 inflight=0 arrivals=10\nphysical app1 outstanding=5", "byWater",
 			map[string]float64{"www1": 10. / 15, "app1": 5. / 15},
 		},
@@ -56,8 +59,8 @@ func TestByWater(t *testing.T) {
 }
 
 func TestByWaterCountsErrorsAsInFlight(t *testing.T) {
-	// 10 requests are expected on two equal members. The target is 5 each, and the 3 errors of www1
-	// count toward it.
+	// Two equal members expect 10 requests, so the target is 5 each. With byError, the 3 errors of
+	// www1 count as requests in flight, which leaves it room for only 2.
 	const two = "www1 mu=10 arrivals=5 errors=3\nwww2 mu=10 arrivals=5"
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 2. / 7, "www2": 5. / 7}, "byError 5s", "byWater")
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 0.5, "www2": 0.5}, "byWater")

@@ -86,7 +86,8 @@ func TestAppendCandidates(t *testing.T) {
 		{"empty farm", "", "", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			// The tried members come from an older snapshot, so only their keys match.
+			// Take the already tried members from a separate copy of the cluster, as after a new
+			// snapshot. The code must then match them by key, not by pointer.
 			var tried []*node.Member
 			for name := range strings.FieldsSeq(row.tried) {
 				tried = append(tried, candidacytest.Member(candidacytest.Cluster(row.cluster), name))

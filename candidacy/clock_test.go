@@ -20,8 +20,9 @@ type clock struct {
 	set   time.Duration // offset of the wall clock
 }
 
-// after returns what time.Now would return d after the start. The only way to make the wall and
-// monotonic readings of a time.Time disagree is to write to its memory, so the result is verified.
+// after returns what time.Now would return when d has passed since the start. It writes to the
+// memory of a time.Time, which is the only way to make the wall and monotonic readings disagree.
+// Because that is fragile, it verifies the result.
 func (c *clock) after(d time.Duration) time.Time {
 	c.t.Helper()
 	now := c.began.Add(d)
@@ -33,7 +34,8 @@ func (c *clock) after(d time.Duration) time.Time {
 	return now
 }
 
-// Setting the wall clock forward or back must not change the age of earlier reports and errors.
+// Setting the wall clock forward or back must not change which members are chosen. In particular,
+// earlier load reports and errors must keep their age.
 func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	began := time.Now()
 	for _, chain := range []string{"auto", "byRandom\nbySlowStart 90s", "byRandom\nbyError 5s", "byTraffic", "byRandom\nbyAge 6", "removeSelf\nbyAge 6b\nbySlowStart 5m\nbyTraffic\norElse 2"} {

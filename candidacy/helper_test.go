@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// A row is a test case: want lists the members that chain returns for cluster, in order.
+// A row is a test case. Running the chain on the cluster must return the members in want, in order.
 type row struct {
 	name    string
 	cluster string
@@ -18,7 +18,7 @@ type row struct {
 	want    string
 }
 
-// checkRows runs the chains on all candidates of their clusters.
+// checkRows runs each row's chain on its cluster and compares the result with the expected members.
 func checkRows(t *testing.T, rows []row) {
 	t.Helper()
 	for _, r := range rows {
@@ -40,7 +40,8 @@ func selectFrom(req *candidacy.Request, steps ...string) []*node.Member {
 	return c.Select(req, candidacy.AppendCandidates(nil, req, nil))
 }
 
-// checkErrors checks that each step is rejected with the given error.
+// checkErrors checks that parsing each key of wants as a chain step fails with the error in its
+// value.
 func checkErrors(t *testing.T, wants map[string]string) {
 	t.Helper()
 	for step, want := range wants {

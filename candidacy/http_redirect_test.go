@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// redirectTarget runs step for a request with the given Host and returns the redirect host for the
-// farm's last member.
+// redirectTarget runs the given chain step for a request with the given Host header. It returns the
+// host to which the client would be redirected to reach the farm's last member.
 func redirectTarget(t *testing.T, step, host string, f *node.Farm) string {
 	t.Helper()
 	req := candidacytest.Request(f)

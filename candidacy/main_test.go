@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestMain runs a quarter of the usual cases per property unless BACKHAND_TEST is "all". An
-// explicit -rapid.checks flag takes precedence.
+// TestMain reduces the number of cases in each property test to a quarter, unless BACKHAND_TEST is
+// "all" or the -rapid.checks flag is set.
 func TestMain(m *testing.M) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		_ = flag.Set("rapid.checks", "25")

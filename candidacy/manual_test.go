@@ -19,7 +19,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
-// manualIndex groups the functions by purpose.
+// manualIndex groups the candidacy functions by purpose, for the index in the manual.
 var manualIndex = []struct{ purpose, names string }{
 	{"Filter", "byAge byExpr byHostname byLabel byStat byZone"},
 	{"Sort by load", "byTraffic byBusyChildren byCost byCPU byLoad addPrediction"},
@@ -130,11 +130,12 @@ func functionsMarkdown() string {
 func markCode(s candidacy.Spec, line string) string {
 	names := regexp.MustCompile(`\b[A-Z]+\b`).FindAllString(s.Usage, -1)
 	for _, other := range candidacy.Builtin().Specs() {
-		if other.Name != "off" { // also an ordinary word
+		if other.Name != "off" { // "off" is also an ordinary English word
 			names = append(names, other.Name)
 		}
 	}
-	// "A" is an argument only before its range in parentheses. Elsewhere it is the article.
+	// The word "A" can be an argument name or the English article. Treat it as an argument only if
+	// a parenthesis follows, as in "A (0 to 1)".
 	return regexp.MustCompile("`[^`]*`|A [^(]|\\w+").ReplaceAllStringFunc(line, func(w string) string {
 		if slices.Contains(names, w) {
 			return "`" + w + "`"
@@ -178,7 +179,8 @@ func TestManualIndexListsEveryFunction(t *testing.T) {
 	}
 }
 
-// Each function has an example that uses it, compiles and causes no warning.
+// The manual must have an example for each candidacy function. The example must use the function
+// and compile without a warning.
 func TestManualExamplesCompile(t *testing.T) {
 	registry := candidacy.Builtin()
 	for _, s := range registry.Specs() {
@@ -197,7 +199,7 @@ func TestManualExamplesCompile(t *testing.T) {
 	}
 }
 
-// The chains and expressions in the text and tables of these pages compile too.
+// Chains and expressions that appear inline in the manual's text and tables must compile.
 func TestManualInlineChainsCompile(t *testing.T) {
 	inline := regexp.MustCompile("`(?:chain = )?(\\[\"[^`]*\\])`|`(byExpr [^`A-Z][^`]*)`")
 	for _, page := range []string{"candidacy-functions.md", "load-balancing.md", "sticky-sessions.md"} {

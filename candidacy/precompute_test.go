@@ -83,8 +83,8 @@ func TestStepsAfterCustomStepArePrecomputed(t *testing.T) {
 	}
 }
 
-// largeFarm returns a farm of n members that have all reported their load, as seen by one of 1,000
-// fronts.
+// largeFarm returns a farm of n members that have all reported their load. The farm is set up as if
+// the cluster had 1,000 load balancers.
 func largeFarm(n int) *node.Farm {
 	f := candidacytest.Cluster(identicalNodes(n))
 	f.Front, f.Share, f.Level, f.Mu = 7, 0.001, 0.2, 10
@@ -112,7 +112,8 @@ func TestPreparedDecisionsDoNotAllocate(t *testing.T) {
 	}
 }
 
-// The target is at most 1 µs per decision.
+// BenchmarkAuto64Of1000 measures one decision of the auto chain in a farm of 1,000 members. It
+// should take at most 1 µs.
 func BenchmarkAuto64Of1000(b *testing.B) {
 	d := decide(largeFarm(1000), candidacy.Auto)
 	if n := len(d()); n != 64 {
@@ -132,7 +133,8 @@ func BenchmarkClassicChainOf100(b *testing.B) {
 	}
 }
 
-// The target is at most 2 ms per call.
+// BenchmarkPrepare10000 measures the precomputation of a chain for 10,000 members. It should take
+// at most 2 ms.
 func BenchmarkPrepare10000(b *testing.B) {
 	f := largeFarm(10000)
 	c := candidacytest.Chain(candidacy.Builtin(), candidacy.Auto)
@@ -142,7 +144,7 @@ func BenchmarkPrepare10000(b *testing.B) {
 	}
 }
 
-// A retry may leave the zone once all members in it were tried.
+// A retry may go to a member in another zone once all members in the local zone have been tried.
 func TestFallbackWhenAllPreparedCandidatesWereTried(t *testing.T) {
 	f := candidacytest.Cluster("self www1 zone=a\nwww2 zone=a\nwww3 zone=b")
 	c := candidacytest.Chain(candidacy.Builtin(), "removeSelf", "byZone")

@@ -65,7 +65,8 @@ func TestEachFunctionIsDescribed(t *testing.T) {
 	}
 }
 
-// Each function is checked with the arguments of its example.
+// Every built-in function must follow the rules of candidacy.Func when it is called with the
+// arguments of its documented example.
 func TestEachFunctionMeetsFuncContract(t *testing.T) {
 	may := map[string]candidacytest.Option{
 		"addSelf":   candidacytest.MayAddSelf(),
@@ -79,7 +80,8 @@ func TestEachFunctionMeetsFuncContract(t *testing.T) {
 				t.Fatalf("the example %q: %v", s.Example, err)
 			}
 			if s.Name == "byRoundRobin" {
-				// Check expects the same result twice, so start a new rotation for each call.
+				// Check runs the step twice and expects the same result, so give each call a new
+				// byRoundRobin step.
 				step.Run = func(req *candidacy.Request, in []*node.Member) []*node.Member {
 					return s.Make(nil).Run(req, in)
 				}

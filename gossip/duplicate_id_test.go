@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// Without keys, a forged beat with the highest boot number must not silence a node forever.
+// In a cluster without encryption, anyone can forge a beat with the highest possible boot number.
+// Such a beat must not make the table ignore the real node forever.
 func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	real := func(sequence uint64, at time.Time) Result { return table.Observe(beat(1, sequence, "a"), from, at) }
@@ -28,8 +29,8 @@ func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	}
 }
 
-// When two agents share an ID, the one with the lower boot number looks dead to a third host. That
-// host must report the duplicate.
+// When two agents share a node ID, other hosts ignore the agent with the lower boot number. Those
+// hosts must report the duplicate ID.
 func TestTwoAgentsWithOneIDAreSeenByOthers(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	other := netip.MustParseAddr("10.58.4.77")
@@ -77,8 +78,9 @@ func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 	}
 }
 
-// This agent's boot number is 5. A clone with a higher one stops, while one with a lower one keeps
-// sending beats.
+// Two other agents use this agent's node ID, with boot numbers 9 and 3. This agent's own number is
+// 5. The tracker must notice that the agent with the higher number has stopped, even though the
+// other still sends beats.
 func TestPreferredCloneDisappears(t *testing.T) {
 	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: networkCheckInterval} {
 		var tw cloneTracker

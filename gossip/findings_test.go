@@ -41,7 +41,8 @@ func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
 	}
 }
 
-// mustLog checks how often the finding was logged as raised and as resolved.
+// mustLog checks the log entries for the given kind of finding. The finding must have been raised
+// and resolved the given numbers of times.
 func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 	t.Helper()
 	lines := a.log.with("finding=" + kind)
@@ -95,7 +96,7 @@ func addressesOf(numbers ...byte) (list []netip.Addr) {
 	return list
 }
 
-// A loss of 30% should rarely be reported as isolation.
+// With 30% packet loss, an agent should only rarely report that it has lost contact with all peers.
 func TestPacketLossIsNotIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(5)

@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// tableWithNodes returns a table of n nodes. They serve the farm web, except for every fifth, and
-// every tenth is a front.
+// tableWithNodes returns a table of n nodes. Four out of five nodes serve the farm "web". Every
+// tenth node acts as a load balancer.
 func tableWithNodes(n int) *Table {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(n) {
@@ -125,8 +125,8 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			table.Observe(b, from, start.Add(time.Second))
 		}
 	}
-	// All nodes except the first three send two more beats. The second one supplies the details of
-	// the nodes that entered the focus.
+	// All nodes except the first three send two more beats. The table keeps full details only for a
+	// subset of the nodes, and a node that joins the subset needs the second beat to supply them.
 	var after []*node.Node
 	for sequence := range uint64(2) {
 		now := start.Add(time.Duration(6+sequence) * time.Second)
@@ -192,8 +192,8 @@ func sealedBeats(b testing.TB, nodes, sequences int) (keys *wire.Keyring, beats 
 	return keys, beats
 }
 
-// BenchmarkReceiveEncrypted10000 measures one encrypted beat, from the datagram to a table of
-// 10,000 nodes.
+// BenchmarkReceiveEncrypted10000 measures decrypting one beat and storing it in a table of 10,000
+// nodes.
 func BenchmarkReceiveEncrypted10000(b *testing.B) {
 	keys, beats := sealedBeats(b, 10000, 5)
 	g := newReceivingGossiper(b, keys)
@@ -230,7 +230,8 @@ func TestReceivingABeatAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkMemory10000 measures the memory for 10,000 nodes, of which 200 are in focus.
+// BenchmarkMemory10000 measures the memory of a table with 10,000 nodes. The table keeps full
+// details for only 200 of them.
 func BenchmarkMemory10000(b *testing.B) {
 	keys, beats := sealedBeats(b, 10000, 1)
 	heap := func() float64 {

@@ -111,7 +111,7 @@ func address(n byte) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 40000)
 }
 
-// sees returns the peers as "name state", in alphabetical order.
+// sees returns the name and state of each peer that the agent knows, in alphabetical order.
 func (a *agent) sees() string {
 	synctest.Wait()
 	var list []string
@@ -196,8 +196,8 @@ func TestPartitionHeals(t *testing.T) {
 	})
 }
 
-// After a partition, a node that receives a beat replies at once. Until both sides have a fresh
-// beat, they would refuse each other's requests.
+// When a network partition ends, the first node that receives a beat must reply at once. The nodes
+// refuse each other's requests until both have received a recent beat.
 func TestBothSidesRecoverAfterPartition(t *testing.T) {
 	t.Parallel()
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {

@@ -8,7 +8,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// releasedHandover is handover state as a released agent writes it. Later versions must read it.
+// releasedHandover is the state that an agent of an earlier release passes to its successor during
+// an upgrade. All later versions must be able to read it.
 const releasedHandover = `{"Sequence":70,"Notes":3,"Unknown":1,"Nodes":[{"Ago":2000000000,"Node":{"ID":[2,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"Boot":5,
 "Sequence":9,"Name":"www2","Addr":"10.58.4.2:80","From":"10.58.4.2","State":2,"Key":1,"Interval":1000000000,"Labels":[{"Key":"gpu"}],
 "Services":[{"Farm":"web","Ready":true,"Slots":4}]}}]}`

@@ -160,7 +160,8 @@ func TestSnooping(t *testing.T) {
 	}
 }
 
-// After the switch is fixed, the finding clears in 70 minutes.
+// The warning about IGMP snooping must stay for an hour after the last multicast outage, and must
+// then clear.
 func TestSnoopingFindingClears(t *testing.T) {
 	var s snoopingDetector
 	joined := 0.0

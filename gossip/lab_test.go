@@ -28,7 +28,8 @@ func newLab6(t *testing.T, hosts int) *lab.Lab {
 	l := lab.New(t, hosts)
 	for _, h := range l.Hosts() {
 		p := netip.PrefixFrom(addr6(h), net6.Bits())
-		// Without nodad the address could not be used for the first two seconds.
+		// The nodad option skips duplicate address detection, which would make the address unusable
+		// for two seconds.
 		if out, err := h.Command(t.Context(), "ip", "-6", "addr", "add", p.String(), "dev", h.Dev, "nodad").CombinedOutput(); err != nil {
 			t.Fatalf("adding an IPv6 address to %s: %v: %s", h.Name, err, out)
 		}
@@ -124,8 +125,8 @@ func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 	}
 }
 
-// checkOnlyOwnGroup checks that a transport ignores datagrams on its port that are for another
-// group or are unicast.
+// checkOnlyOwnGroup checks that a multicast transport receives only datagrams for its own group. It
+// must ignore unicast datagrams and other groups on the same port.
 func checkOnlyOwnGroup(t *testing.T, one, two *lab.Host) {
 	const other = "[ff05::db8:4446]:4445,1"
 	ear, otherEar := groupAt(t, two, group6, addr6(two)), groupAt(t, two, other, addr6(two))
@@ -143,7 +144,8 @@ func checkOnlyOwnGroup(t *testing.T, one, two *lab.Host) {
 	mustReceive(t, ear, "for you")
 }
 
-// A link-local source address works only together with an interface.
+// Multicast must work from a link-local source address, which is usable only if its interface is
+// specified too.
 func TestMulticastFromALinkLocalAddress(t *testing.T) {
 	l := lab.New(t, 2) // no other IPv6 addresses
 	var all []gossip.Transport

@@ -11,16 +11,16 @@ import (
 	"backhand/gossip/node"
 )
 
-// A life describes when a peer sends beats: from born to until, and then from again onward. Times
-// are in seconds.
+// A life describes when a simulated peer sends beats, in seconds since the start of the test. The
+// peer starts at l.born and stops at l.until. If l.again is set, it resumes at that time.
 type life struct {
 	born, until, again float64
-	left               float64 // when it announces that it is leaving and stops
-	interval           float64 // default 1
+	left               float64 // when the peer announces that it is leaving
+	interval           float64 // seconds between beats; 0 means 1
 }
 
-// at returns the peer's state at time now, or nil before its first beat. Each peer sends at a
-// different fraction of a second.
+// at returns the peer as a receiver would see it at the given time, or nil before its first beat.
+// The number identifies the peer and offsets its beats from those of other peers.
 func (l life) at(number int, now float64) *node.Node {
 	every := l.interval
 	if every == 0 {
@@ -146,7 +146,8 @@ func TestIsolationDetector(t *testing.T) {
 	}
 }
 
-// A node that sends one beat during the isolation and falls silent again becomes a suspect again.
+// All three peers fall silent. One of them sends a single beat and then falls silent again.
+// Suspects must list all three peers.
 func TestIsolationRecurs(t *testing.T) {
 	var s isolationDetector
 	peers := []life{{until: 10, again: 20}, {until: 10}, {until: 10}}

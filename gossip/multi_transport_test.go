@@ -235,7 +235,7 @@ func startSpeaker(t *testing.T, name string, accept []netip.Prefix, transports .
 	return s
 }
 
-// hears waits until the speaker knows exactly the given peers.
+// hears waits until s knows exactly the given peers, and returns them.
 func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 	t.Helper()
 	var nodes []*node.Node
@@ -279,8 +279,8 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 	all[1].hears(t, all[0], www3)
 	www3.hears(t, all[0], all[1])
 
-	// Each beat arrives three times and is accepted once. So the sequence number never decreases,
-	// and two of three datagrams are replays.
+	// Each beat arrives three times but must be accepted only once. So the sequence number must
+	// never decrease, and two out of three datagrams must be dropped as replays.
 	var last uint64
 	lab.Eventually(t, 10*time.Second, func() error {
 		for _, n := range all[0].Nodes(time.Now()) {
@@ -311,7 +311,8 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 	}
 }
 
-// A node with many farms splits each beat into several datagrams. Each arrives over both groups.
+// A node with many farms splits each beat into several datagrams. The receiver must reassemble the
+// beat even though each datagram arrives twice, once from each multicast group.
 func TestPartsOverSeveralGroups(t *testing.T) {
 	groups := []gossip.Destination{group(), group()}
 	for _, g := range groups {

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// Three hosts with a key exchange notes over real multicast. A fourth host without the key tries to
-// impersonate one of them.
+// Three hosts with a shared key exchange messages (notes) over real multicast. A fourth host
+// without the key must not be able to impersonate one of them.
 func TestNotesBetweenHosts(t *testing.T) {
 	const dst = "239.255.221.20:4445,1"
 	l := lab.New(t, 4)

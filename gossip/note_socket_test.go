@@ -57,8 +57,8 @@ func testRing(t *testing.T) *wire.Keyring {
 	return k
 }
 
-// exchangeNotes waits until all agents know each other, has each send several notes, and checks
-// that every other agent receives each note once.
+// exchangeNotes waits until all agents know each other. Each agent then sends several notes, and
+// every other agent must receive each note exactly once.
 func exchangeNotes(t *testing.T, all ...*talker) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {

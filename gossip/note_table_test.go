@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// note returns a note from node 2.
+// note returns a wire.Note from node 2 with the given boot and sequence numbers.
 func note(boot, sequence uint64) *wire.Note {
 	return &wire.Note{ID: id(2), Boot: boot, Sequence: sequence, Payload: []byte("x")}
 }
@@ -24,7 +24,8 @@ func sealedNote(n *wire.Note) *wire.Note {
 	return n
 }
 
-// Each step advances the clock and then delivers a beat or a note.
+// The table must accept a wire.Note only from a node that has recently sent a beat, and only once.
+// Each step of a case advances the clock and then delivers a beat or a note.
 func TestObserveNoteChecksSender(t *testing.T) {
 	const second = time.Second
 	type step struct {
@@ -210,8 +211,8 @@ func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	})
 }
 
-// sealedNotes returns the given number of encoded notes from one node, each with a payload of size
-// bytes.
+// sealedNotes returns the given number of encoded notes from one node. The size argument is the
+// length of each payload in bytes.
 func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]byte) {
 	for i := range notes {
 		n := wire.Note{ID: id(1000), Boot: 1, Sequence: uint64(i + 1), Payload: bytes.Repeat([]byte("n"), size)}
@@ -224,7 +225,8 @@ func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]by
 	return list
 }
 
-// newNoteReceiver returns a receiver that treats the sender of sealedNotes as a live node.
+// newNoteReceiver returns a receiver that accepts the datagrams from sealedNotes, because it has
+// already seen a beat from their sender.
 func newNoteReceiver(t testing.TB, told func([]byte) error) (r *receiver, keys *wire.Keyring) {
 	keys, beats := sealedBeats(t, 1, 1)
 	g := newReceivingGossiper(t, keys)
@@ -262,7 +264,8 @@ func TestInvalidNoteIsCounted(t *testing.T) {
 	}
 }
 
-// BenchmarkReceiveEncryptedNote measures an encrypted note from the datagram to the Told callback.
+// BenchmarkReceiveEncryptedNote measures decrypting a wire.Note and passing it to the Told
+// callback.
 func BenchmarkReceiveEncryptedNote(b *testing.B) {
 	for _, bc := range []struct {
 		name string

@@ -19,7 +19,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// An inbox collects the notes that an agent receives.
+// An inbox collects the one-off messages (notes) that an agent receives from its peers.
 type inbox struct {
 	mu    sync.Mutex
 	heard []string // "PAYLOAD by N", where N is the last byte of the sender's ID
@@ -40,7 +40,7 @@ func (e *inbox) notes() []string {
 	return slices.Clone(e.heard)
 }
 
-// mustReceive waits until the bubble is idle and checks the received notes.
+// mustReceive waits until all goroutines are blocked, and then checks the notes in the inbox.
 func (e *inbox) mustReceive(t *testing.T, when string, want ...string) {
 	t.Helper()
 	synctest.Wait()
@@ -114,7 +114,7 @@ func TestNoteReachesAllPeers(t *testing.T) {
 	}
 }
 
-// copier is a transport that reports a fanout of copies.
+// copier wraps a transport and claims to send each datagram to the given number of destinations.
 type copier struct {
 	gossip.Transport
 	copies int
@@ -138,8 +138,8 @@ func TestAudienceCountsDatagrams(t *testing.T) {
 	})
 }
 
-// Notes arrive over two networks with duplicates, delays and reordering, and one network loses half
-// of them.
+// Each message sent with Tell must be delivered exactly once. The test uses two networks that
+// duplicate, delay and reorder datagrams, and one of them also loses half.
 func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
@@ -207,8 +207,8 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 	})
 }
 
-// Tell returns an error only if all transports fail. It does not log, because the beats already
-// report the outage.
+// Tell must return an error only if all transports fail. It must not log the failure, because the
+// code that sends beats already does.
 func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
@@ -270,7 +270,8 @@ func TestNotesWithoutCallback(t *testing.T) {
 	})
 }
 
-// Errors from Told are counted, and logged at most once a minute with line breaks escaped.
+// Errors from the Told callback must be counted. They are logged at most once a minute, with line
+// breaks escaped.
 func TestInvalidNotePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -314,7 +315,7 @@ func TestNotesAfterRestart(t *testing.T) {
 	})
 }
 
-// Several goroutines call Tell while keys are reloaded and beats are sent.
+// It must be safe to call Tell from several goroutines while keys are reloaded and beats are sent.
 func TestTellConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -354,7 +355,8 @@ func TestTellConcurrently(t *testing.T) {
 	})
 }
 
-// Pushed statistics are delivered with their farm, and can change and disappear.
+// Statistics that are pushed for a farm must reach the peers, and so must later changes and
+// removals.
 func TestPushedStatisticsArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)

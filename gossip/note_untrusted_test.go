@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// noteOf returns a well-formed note from the node that sealedBeatOf announces.
+// noteOf returns a valid datagram with a wire.Note. Its sender is the same node as in sealedBeatOf.
 func noteOf(t *testing.T, keys *wire.Keyring, change func(*wire.Note)) []byte {
 	t.Helper()
 	n := wire.Note{ID: node.ID{0: 0xee}, Boot: 1, Sequence: 1, Payload: []byte("app01 is down")}
@@ -156,7 +156,8 @@ func TestNoteFloodIsBounded(t *testing.T) {
 	})
 }
 
-// Neither an agent's own notes nor notes that use its ID are delivered to it.
+// An agent must ignore any note that carries its own node ID, whether or not it sent the note
+// itself.
 func TestNotesWithOwnNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)

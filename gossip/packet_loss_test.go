@@ -17,7 +17,7 @@ import (
 const missed = 6
 
 // falseAlarms runs the given number of nodes for ten minutes on a network with packet loss. It
-// returns how often a live node looked too old to another, and the number of pairs.
+// returns how often one node wrongly considered another dead, and the number of node pairs.
 func falseAlarms(t *testing.T, nodes int, loss float64, seed uint64) (alarms, pairs int) {
 	const run = 10 * time.Minute
 	synctest.Test(t, func(t *testing.T) {
@@ -61,7 +61,8 @@ func TestFalseAlarms(t *testing.T) {
 	if alarms, _ := falseAlarms(t, 4, 0.1, 1); alarms != 0 {
 		t.Errorf("4 nodes at 10%% loss: got %d false alarms in 10 minutes, want none", alarms)
 	}
-	// An alarm is a received beat followed by six lost ones, which gives the expected number.
+	// A false alarm occurs when a received beat is followed by six lost ones. The expected number
+	// of alarms follows from the probability of that sequence.
 	const loss, beats = 0.3, 600
 	alarms, pairs := falseAlarms(t, 16, loss, 2)
 	want := (1 - loss) * math.Pow(loss, missed) * beats * float64(pairs)

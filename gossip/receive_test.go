@@ -125,7 +125,7 @@ func TestClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := join(t, network, 1)
-		synctest.Wait() // wait until it has announced its address
+		synctest.Wait() // wait until the agent has announced its address
 		twin := beatOf(t, func(n *node.Node) { n.ID, n.Boot = a.id, 7 }, "web")
 		for range 10 {
 			network.Inject(address(66), twin)
@@ -153,7 +153,8 @@ func TestClone(t *testing.T) {
 	})
 }
 
-// A sender without the key cannot make an encrypting node report a clone.
+// A node that uses encryption must not report a duplicate of its node ID because of an unencrypted
+// beat, which anyone could send.
 func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -177,8 +178,8 @@ func TestUnencryptedSenderIsNotAClone(t *testing.T) {
 	})
 }
 
-// The original must raise its boot number above the clone's. Otherwise peers would ignore it even
-// after the clone is gone.
+// A second agent with the same node ID (a clone) runs for a while. The original agent must raise
+// its boot number above the clone's, or peers would ignore it even after the clone has stopped.
 func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -206,7 +207,8 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	})
 }
 
-// When the clone stops, the original raises its boot number without waiting for the rate limit.
+// When a second agent with the same node ID stops, the original agent must raise its boot number at
+// once, without waiting for the rate limit.
 func TestOriginalComesBackAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -221,7 +223,7 @@ func TestOriginalComesBackAtOnce(t *testing.T) {
 		cfg := raises(clone, 3)
 		cfg.ID, cfg.Boot = original.id, 5000
 		clone.run(t, cfg)
-		time.Sleep(30 * time.Second) // both have raised their boot numbers once
+		time.Sleep(30 * time.Second) // by now both agents have raised their boot numbers once
 		clone.stop()
 		time.Sleep(5 * time.Second)
 		nodes := peer.Nodes(time.Now())
@@ -249,8 +251,8 @@ func TestNewNodeLearnsPeersImmediately(t *testing.T) {
 	})
 }
 
-// Otherwise anyone who can send a beat could direct requests, including their cookies, to any
-// address.
+// A beat must be dropped if it announces an address outside gossip.accept. Otherwise anyone who can
+// send a beat could direct requests, including their cookies, to any address.
 func TestAnnouncedAddressOutsideAcceptIsRejected(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:6379", "169.254.169.254:80", "203.0.113.9:80", "[2001:db8::1]:80"} {
 		synctest.Test(t, func(t *testing.T) {

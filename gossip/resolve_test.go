@@ -48,7 +48,7 @@ func (n *fakeDNS) busy() (pending, most int) {
 	return n.pending, n.most
 }
 
-// ask counts a lookup and waits for the name's delay.
+// ask records a lookup of the name and sleeps for the delay that the test has set for it.
 func (n *fakeDNS) ask(ctx context.Context, name string) error {
 	n.mu.Lock()
 	if n.asked == nil {
@@ -113,7 +113,8 @@ type testResolver struct {
 	cfg *UnicastConfig
 }
 
-// newTestResolver must be called in a synctest bubble. The caller must close the resolver.
+// newTestResolver returns a testResolver for the given peers. It must be called in a synctest
+// bubble, and the caller must close the resolver.
 func newTestResolver(t *testing.T, own string, n *fakeDNS, peers ...string) *testResolver {
 	t.Helper()
 	b := &testResolver{t: t, dns: n, log: &bytes.Buffer{}}
@@ -142,7 +143,7 @@ func parsePeers(t *testing.T, texts ...string) (out []Peer) {
 	return out
 }
 
-// checkAddrs waits until the bubble is idle and checks the resolved addresses.
+// checkAddrs waits until all goroutines are blocked, and then checks the resolved addresses.
 func (b *testResolver) checkAddrs(want ...string) {
 	b.t.Helper()
 	synctest.Wait()
@@ -256,7 +257,8 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 		if got := strings.Count(logged, "cannot resolve"); got != 2 || strings.Count(logged, "\n") != 2 {
 			t.Errorf("got log:\n%s\nwant one line for each of the two names", logged)
 		}
-		// The SRV records resolve again. Target a has a new address, and target b still fails.
+		// Make the SRV lookup succeed again. Of its two targets, "a" now has a new address and "b"
+		// still fails to resolve.
 		n.update(func(n *fakeDNS) {
 			n.srv = srv
 			n.hosts = map[string][]string{"a": {"10.58.4.7"}, "web": {"10.58.4.2"}}
@@ -275,14 +277,15 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 	})
 }
 
-// A host may start before its network is up. The first retry must not take the full 30 s.
+// A failed DNS lookup must be retried sooner than the regular interval of 30 s, because an agent
+// may start before the host's network is up.
 func TestFailedLookupIsRetriedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeDNS{}
 		b := newTestResolver(t, "10.58.4.1:4445", n, "web:4445")
 		defer b.close()
 		var at []time.Duration
-		for range 900 { // tenths of seconds
+		for range 900 { // 90 s in steps of 0.1 s
 			synctest.Wait()
 			if n.count("web") > len(at) {
 				at = append(at, time.Since(bubbleStart()))

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// On lo, a beat arrives regardless of the socket options, so this test reads them back and sends
-// nothing. Linux does not report the IPv4 multicast interface. The tests in network namespaces
-// check the options' effects.
+// The test reads the multicast options back from the socket, because on the loopback interface
+// datagrams arrive whatever the options are. It omits the IPv4 multicast interface, which Linux
+// does not report. The tests in network namespaces check the effects of the options.
 func TestMulticastSocketOptions(t *testing.T) {
 	source := netip.MustParseAddr("127.0.0.1")
 	for ttl := range 3 {

@@ -25,7 +25,8 @@ type reporter struct {
 func newReporter(t *testing.T, h *lab.Host) *reporter {
 	t.Helper()
 	r := &reporter{t: t}
-	// The protocol is in network byte order. Outgoing packets are visible only with ETH_P_ALL.
+	// Packet sockets take the protocol in network byte order. Use ETH_P_ALL, because no other
+	// protocol captures outgoing packets.
 	all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
 	err := h.Do(func() (err error) {
 		ifi, err := net.InterfaceByName(h.Dev)
@@ -82,7 +83,8 @@ func reportsJoin(b []byte, group netip.Addr) bool {
 	return false
 }
 
-// Rejoining helps only if it sends an IGMP report to the switches.
+// Rejoining a multicast group must send an IGMP report, so that switches resume forwarding the
+// group.
 func TestRejoinIsReported(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
 	r := newReporter(t, h)
@@ -122,7 +124,8 @@ func TestRejoinIsReported(t *testing.T) {
 	}
 }
 
-// The send path follows the interface, and is lost when the interface is unusable.
+// SocketConfig.Way describes the path on which beats are sent. Its result must follow changes to
+// the network interface, and it must fail while the interface is unusable.
 func TestSendPathOnLabHost(t *testing.T) {
 	l := lab.New(t, 1)
 	h := l.Host(1)

@@ -9,8 +9,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// beatNamesakes sends beats of nodes with one name. Each timeline has a character for every 4 s:
-// x for beats, k for encrypted beats, l for a graceful shutdown, and . for silence.
+// beatNamesakes feeds the table with beats from several nodes that have the same name, one node per
+// timeline. Each character of a timeline covers 4 s: "x" means beats, "k" encrypted beats, "l" a
+// graceful shutdown, and "." silence.
 func beatNamesakes(table *Table, timelines ...string) (now time.Time) {
 	for second := range 4 * len(timelines[0]) {
 		now = start.Add(time.Duration(second) * time.Second)

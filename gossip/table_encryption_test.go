@@ -14,7 +14,8 @@ func sealed(b *wire.Beat) *wire.Beat {
 	return b
 }
 
-// Each step advances the clock and then delivers a beat.
+// An unencrypted beat must not change the entry of a node that encrypts its beats. Each step of a
+// case advances the clock and then delivers a beat.
 func TestUnencryptedBeatsCannotImpersonate(t *testing.T) {
 	type step struct {
 		after time.Duration

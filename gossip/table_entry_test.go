@@ -13,8 +13,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// withStats adds statistics to a beat's farms. Each element of names is a space-separated list for
-// one farm, and the lists repeat.
+// withStats adds statistics with the given value to the farms of a beat. Each string in names lists
+// the statistics of one farm, separated by spaces. The strings are reused if there are more farms.
 func withStats(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	for i := range b.Node.Services {
 		for name := range strings.FieldsSeq(names[i%len(names)]) {
@@ -70,7 +70,8 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 	}
 }
 
-// The parser reuses a beat's memory, while any goroutine may read a published node.
+// The statistics of a node that the table has returned must never change, because any goroutine may
+// read them. So the table must copy them from the beat, whose memory the parser reuses.
 func TestPublishedStatisticsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withStats(1, beat(1, 1, "a", "b"), "jobs queue")
@@ -106,7 +107,7 @@ func TestPublishedStatisticsNeverChange(t *testing.T) {
 	}
 }
 
-// The beats of two nodes alternate through one parser.
+// The statistics of two nodes must stay separate when one parser reads their beats in turn.
 func TestStatisticsOfNodesDoNotMix(t *testing.T) {
 	table, parser := NewTable(selfID, selfBoot), wire.NewParser(wire.HashCluster("web"))
 	var heard wire.Beat
@@ -220,7 +221,8 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 	}
 }
 
-// The parser reuses a beat's memory, while any goroutine may read a published node.
+// The labels of a node that the table has returned must never change, because any goroutine may
+// read them. So the table must copy them from the beat, whose memory the parser reuses.
 func TestPublishedLabelsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withLabels("gpu= rack=r1", beat(1, 1))
@@ -264,7 +266,7 @@ func TestAccessDigestsLastUntilAWholeBeatHasNone(t *testing.T) {
 			tc.beat.Node.Access = []node.AccessDigest{{Rules: tc.sent}}
 		}
 		table.Observe(tc.beat, from, start)
-		clear(tc.beat.Node.Access) // the parser reuses it
+		clear(tc.beat.Node.Access) // the parser would reuse this memory
 		var got uint16
 		for _, d := range table.AppendNodes(nil)[0].Access {
 			got += d.Rules
@@ -290,7 +292,7 @@ func TestTrafficOverParts(t *testing.T) {
 	check := func(what string, b *wire.Beat, want string) {
 		t.Helper()
 		table.Observe(b, from, start)
-		clear(b.Node.Traffic) // the parser reuses it
+		clear(b.Node.Traffic) // the parser would reuse this memory
 		var got []string
 		for _, f := range table.AppendNodes(nil)[0].Traffic {
 			got = append(got, fmt.Sprint(f.Farm, f.Requests))

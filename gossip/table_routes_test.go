@@ -20,7 +20,7 @@ func TestRouteDigestsLastUntilAWholeBeatHasNone(t *testing.T) {
 	} {
 		tt.beat.Node.RouteDigests = []byte(tt.sent)
 		table.Observe(tt.beat, from, start)
-		clear(tt.beat.Node.RouteDigests) // the parser reuses it
+		clear(tt.beat.Node.RouteDigests) // the parser would reuse this memory
 		if got := table.AppendNodes(nil)[0].RouteDigests; string(got) != tt.want {
 			t.Errorf("after datagram %d: %q, want %q", i, got, tt.want)
 		}

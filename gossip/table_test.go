@@ -32,8 +32,8 @@ func id(n uint64) (id node.ID) {
 	return id
 }
 
-// part returns part k of n of a beat from node 2 with the given farms. Each farm's Served is the
-// sequence number.
+// part returns datagram k of a beat that node 2 has split into n datagrams. The datagram lists the
+// given farms. Each farm's Served field is set to the sequence number, to identify its beat.
 func part(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
 	b := &wire.Beat{Part: k, Parts: n, Node: node.Node{
 		ID: id(2), Boot: boot, Sequence: sequence, Name: "two", State: node.Up, Interval: time.Second,
@@ -176,7 +176,8 @@ func TestTooManyFarms(t *testing.T) {
 	if got := table.Observe(part(1, 1, 2, 2, names("b", 25)...), from, start); got != Malformed {
 		t.Errorf("65 farms in two parts: result %d, want Malformed", got)
 	}
-	// Incomplete sequences must not accumulate farms either.
+	// The limit on farms must also hold if a node sends only the first part of each beat, with
+	// different farms each time.
 	for s := range uint64(100) {
 		if got := table.Observe(part(1, 2+s, 1, 2, names(fmt.Sprintf("%d-", s), 40)...), from, start); got != Updated {
 			t.Fatalf("got result %d, want Updated", got)
@@ -424,8 +425,8 @@ func TestOrderDoesNotMatter(t *testing.T) {
 	})
 }
 
-// drawHistory returns the beats of up to three nodes: complete multi-part sequences over several
-// boots, some of which end by leaving.
+// drawHistory returns random beats from up to three nodes. Each node may restart several times,
+// with or without announcing that it is leaving. No part of any beat is missing.
 func drawHistory(rt *rapid.T) (beats []*wire.Beat) {
 	names := []string{"a", "b", "c", "d", "e", "f"}
 	for n := range rapid.Uint64Range(1, 3).Draw(rt, "nodes") {
@@ -456,8 +457,9 @@ func byID(table *Table) map[node.ID]*node.Node {
 	return m
 }
 
-// Without a limit, a burst of forged nodes would slow every table scan for an hour. Nodes that were
-// silent before the burst stay listed, so that the status page still shows them as dead.
+// The table must limit the number of silent nodes, or a burst of forged nodes would slow it down
+// for an hour. Nodes that were silent before the burst must stay, so that the status page still
+// shows them as dead.
 func TestSilentNodesAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(withID(id(7), beat(7, 1)), from, start)

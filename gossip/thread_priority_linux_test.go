@@ -34,10 +34,11 @@ func highPriorityThreads(t *testing.T) map[int]bool {
 	return all
 }
 
-// The announcer runs on a high-priority thread, which must not be reused after it stops.
+// The goroutine that sends beats must run on a high-priority thread. The Go runtime must not reuse
+// that thread after the goroutine stops.
 func TestAnnouncerHasAThreadOfItsOwn(t *testing.T) {
 	lab.Need(t, "root")
-	before := highPriorityThreads(t) // left by earlier tests and about to exit
+	before := highPriorityThreads(t) // threads of earlier tests that have not exited yet
 	a := &agent{}
 	a.run(t, a.config(1, gossiptest.NewNetwork(1).Transport(address(1))))
 	fresh := func() (n int) {

@@ -108,8 +108,8 @@ func TestUnicastSendsToAllButItself(t *testing.T) {
 	}
 }
 
-// Usually multicast and unicast use the same port. The multicast socket is shared and the unicast
-// socket is exclusive.
+// A unicast and a multicast transport must be able to use the same port, although the multicast
+// socket allows port sharing and the unicast socket does not.
 func TestUnicastBesideMulticast(t *testing.T) {
 	dst := group()
 	needLoopback(t, dst)

@@ -244,7 +244,7 @@ func TestWatchedReopensWithBackoff(t *testing.T) {
 		h := &host{way: "eth0", send: errors.New("operation not permitted")}
 		w, _ := watched(t, h)
 		began := time.Now()
-		var at []int // seconds at which it was reopened
+		var at []int // seconds at which the transport was reopened
 		for s := range 700 {
 			now := began.Add(time.Duration(s) * time.Second)
 			_ = w.Send([]byte("x"))
@@ -318,7 +318,7 @@ func TestWatchRejects(t *testing.T) {
 	if _, err := Watch((&host{way: "eth0", broken: broken}).config()); !errors.Is(err, broken) {
 		t.Errorf("got %v, want the Open error", err)
 	}
-	// Watch succeeds without a send path, as long as the sockets can be opened.
+	// Watch must succeed while the network is down, as long as the sockets can be opened.
 	synctest.Test(t, func(t *testing.T) {
 		down := errors.New("no carrier")
 		h := &host{way: "eth0", down: down}

@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// drawRoutes returns a valid route table. Each access rule has a value of its own.
+// drawRoutes returns a random, valid route table in which no two access rules have the same value.
 func drawRoutes(t *rapid.T, chain *candidacy.Chain) (list []Route) {
 	oneOf := func(label string, values ...string) string { return rapid.SampledFrom(values).Draw(t, label) }
 	for i := range rapid.IntRange(1, 7).Draw(t, "routes") {
@@ -94,8 +94,9 @@ func sampleRequests() (all []Question) {
 	return all
 }
 
-// The oracle uses only the router: a route matches a request if it takes the request when it is
-// the only route.
+// The access audit must report every bypass of an access rule that is not explicitly configured. To
+// stay independent of the audit, the test uses only the router: a route matches a request if a
+// table with only that route selects it.
 func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 	chain, requests := anyChain(t), sampleRequests()
 	rapid.Check(t, func(t *rapid.T) {
@@ -140,7 +141,8 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 						continue
 					}
 					if !slices.ContainsFunc(reported, func(b Bypass) bool {
-						// The report may be about a route that has deliberately replaced the rule.
+						// The audit may name another matching route instead, one that deliberately
+						// overrides the rule.
 						standsIn := matches[b.Route](q) && withinPaths(site.Routes.list()[b.Route], r)
 						return (b.Route == i || standsIn) && slices.Contains(b.Settings, setting)
 					}) {
@@ -179,7 +181,7 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 			q := Question{Method: words[0], Scheme: u.Scheme, Host: u.Host, Target: u.EscapedPath(), RouteOnly: true}
 			q.Client, _ = netip.ParseAddr(words[len(words)-1])
 			e := explain(q)
-			stoppedByOtherRule := e.Status >= 400 && e.Answer != "" // or by the lack of a farm
+			stoppedByOtherRule := e.Status >= 400 && e.Answer != "" // a missing farm also stops the request
 			if e.Farm == "" && !stoppedByOtherRule || slices.ContainsFunc(e.Rules, func(m Met) bool {
 				return m.Key == b.Settings[0] && m.From == fmt.Sprint("route ", list[b.Route].Name)
 			}) {

@@ -14,9 +14,9 @@ import (
 
 const testChallenge = urlpath.ACMEChallenge + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
 
-// challengeFarm starts a front with one member for each response, which it tries in order. A
-// response is a status or "page", or "refuses" or "hangs" for a member that accepts no connection.
-// It returns the number of requests that the members received.
+// challengeFarm starts a front that tries its members in order, with one member for each element of
+// responses. An element is a status code, "page" for an HTML page, or "refuses" or "hangs" for a
+// member that accepts no connection. The returned counter counts the requests to all members.
 func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
 	requests, order := new(atomic.Int64), "order"
 	for i, response := range responses {
@@ -105,7 +105,8 @@ func TestChallengeSearchIsRateLimited(t *testing.T) {
 	})
 }
 
-// Without a health check, a dead member stays a candidate, and the search reaches it last.
+// The search for the member that can answer an ACME challenge may end at a dead member, because no
+// health check has removed it. The client must still get the response of a live member.
 func TestChallengeSearchSurvivesDeadMembers(t *testing.T) {
 	for _, tt := range []struct{ responses, want string }{
 		{"301 refuses", "301 m0"},

@@ -17,7 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// thinks responds after 100 ms with a body of the given size, chunked unless length is set.
+// thinks returns a handler that responds after 100 ms with a body of the given size. The response
+// has a Content-Length if length is true, and is chunked otherwise.
 func thinks(size int, length bool) http.HandlerFunc {
 	body := strings.Repeat("x", size)
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +43,8 @@ func readSlowly(t *testing.T, body io.Reader, size int) {
 	synctest.Wait()
 }
 
-// 100 ms of work gives a service rate of 10 requests per second, however slowly the client reads.
+// An origin that takes 100 ms per request must be measured at 10 requests per second, however
+// slowly the client reads the response.
 func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	const size = 3 << 20
 	check := func(t *testing.T, what string, m *node.Meter) {
@@ -97,8 +99,8 @@ func TestSlowOriginsCountAsLoad(t *testing.T) {
 	})
 }
 
-// Slow readers must not count as load over real sockets either, where the kernel buffers and
-// splices data. The fake clock advances only by the minute in which the client stalls.
+// A slow reader must not count as origin load over real sockets, where the kernel buffers and
+// splices data. To simulate the stall, the test advances the handler's clock by one minute.
 func TestSlowReadersOverTCP(t *testing.T) {
 	const size = 64 << 20
 	for what, head := range map[string]string{

@@ -14,7 +14,7 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// checkedRoutes returns the routes of a path, or the error for an ambiguous one.
+// checkedRoutes returns the routes that match path, or an error if the path is ambiguous.
 func checkedRoutes(s *site, path *urlpath.Path) (matchedRoutes, error) {
 	found := s.Routes.find(nil, routeSearch{}, path.Normalized, 0)
 	if !s.Routes.matchesOtherRoutes(found, routeSearch{}, path) {
@@ -128,7 +128,8 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 	})
 }
 
-// A member that decodes slashes sees nothing that the client could not have reached without them.
+// Some members decode %2F to a slash. A client must not be able to use that to reach a protected
+// path on the member.
 func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 	t.Parallel()
 	chain := anyChain(t)

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// An announced member is a web server, so it may close a connection that an agent would keep.
+// A member whose agent only announces it gets requests directly at its web server. POSTs must not
+// fail if that server closes its connection after each response.
 func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const address, requests = "10.0.0.3:80", 10

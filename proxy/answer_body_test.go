@@ -101,7 +101,8 @@ func TestInvalidAnswerBodyIsRejected(t *testing.T) {
 	}
 }
 
-// Released agents compare the access digest, and know no body.
+// Adding a response body to an answer rule must not change the access digest. Older agents compare
+// digests with this version, and do not have the body setting.
 func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		digest := func(body string) uint16 {

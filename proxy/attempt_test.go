@@ -32,7 +32,7 @@ func TestRefusals(t *testing.T) {
 			addr := fmt.Sprintf("10.0.0.%d:80", 10+i)
 			l.addNode(name, addr, "web")
 			l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.Copy(io.Discard, r.Body) // later than it could
+				_, _ = io.Copy(io.Discard, r.Body) // read the whole body before refusing
 				if name == "proud" {
 					w.Header().Set("Backhand-Refused", "hop")
 					w.WriteHeader(421)
@@ -218,8 +218,8 @@ func TestDialResultsAreRecorded(t *testing.T) {
 	})
 }
 
-// A hop request is not counted as served if it never reached the origin because the only idle
-// connection was closed and the new dial timed out.
+// A request from another agent must not count as served if it never reached the origin. Here, the
+// only idle connection to the origin is closed, and the new dial times out.
 func TestClosedConnectionIsNotReused(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")
@@ -256,7 +256,7 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 	})
 }
 
-// rawMember accepts connections and hands each to f.
+// rawMember accepts connections at addr and calls f for each, with the number of the connection.
 func (l *lab) rawMember(addr string, f func(n int, c net.Conn, r *bufio.Reader)) {
 	ln := l.net.listen(addr)
 	go func() {
@@ -501,8 +501,8 @@ func TestFailedDials(t *testing.T) {
 	})
 }
 
-// Refused connections fail at once and use up no tries while candidates remain. When all members
-// are dead, not every request tries them all.
+// A refused connection fails at once, so it does not count toward the limit of tries while other
+// members remain. If all members are dead, requests must not keep trying every one of them.
 func TestManyDeadMembers(t *testing.T) {
 	const dead = 40
 	inLab(t, func(t *testing.T, l *lab) {
@@ -528,8 +528,8 @@ func TestManyDeadMembers(t *testing.T) {
 	})
 }
 
-// After a network partition, nodes decline requests from a front whose heartbeats they have not
-// received again. Requests go to a node that knows the front, and the others are skipped for a
+// Just after a network partition, nodes that have not yet received a new heartbeat from the front
+// reject its requests. The front must find a node that accepts them, and skip the other nodes for a
 // second.
 func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 	const unsure = 20
@@ -562,8 +562,8 @@ func TestNodesThatDoNotKnowTheFront(t *testing.T) {
 	})
 }
 
-// Each member that drops packets costs a second. Together they may take as long as the allowed
-// tries.
+// A dial to a member that drops packets takes a second to fail. The total time spent on such dials
+// is limited by the number of allowed tries.
 func TestManyMembersThatDropPackets(t *testing.T) {
 	for _, tc := range []struct {
 		dark, status int
@@ -607,7 +607,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			)})
 			dials, each := 0, 1
 			if lack == syscall.EMFILE {
-				each = 2 // once more after idle connections were closed
+				each = 2 // the dial is repeated after closing idle connections
 			}
 			h.pools.Config.Dial = func(context.Context, netip.Addr, string) (net.Conn, error) {
 				dials++
@@ -623,7 +623,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 					t.Errorf("%v: %s: %q after %d attempts and %d dials, %v", lack, target, o.Reason, o.Attempts, dials, o.Err)
 				}
 			}
-			// A hop is refused, because the sending agent may have another member to try.
+			// A request from another agent is refused, so that the sender can try another member.
 			hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 			got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" {

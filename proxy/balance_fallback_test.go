@@ -27,8 +27,8 @@ func sorry(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, "sorry %s at %s", r.RequestURI, r.Host)
 }
 
-// withForwards starts a front with the farms web (app1, app2) and spare (spare1), and a server at
-// sorryAddr.
+// withForwards starts a front for fallback tests. It has the farms web (members app1 and app2) and
+// spare (member spare1). A server at sorryAddr serves the fallback URLs.
 func withForwards(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "spare1"} {
@@ -157,7 +157,8 @@ func TestAthena12CompleteURLOfAFarmThatIsDisabledOrSick(t *testing.T) {
 	})
 }
 
-// As in mod_athena, off and down can have different fallbacks.
+// As in mod_athena, a disabled (off) farm and an unhealthy (down) farm can have different
+// fallbacks.
 func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	both := func(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s, "app2": s} }
 	with := func(s node.Standing) []node.FarmInfo { return []node.FarmInfo{farm("web", s, away, closed)} }
@@ -174,7 +175,8 @@ func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	})
 }
 
-// when_empty applies only if there is no fallback, and never selects a farm that is out of service.
+// The when_empty setting applies only if the farm has no fallback. It never sends requests to a
+// farm that is out of service.
 func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "spare")
@@ -309,7 +311,8 @@ func TestForwardsAfterFailures(t *testing.T) {
 	})
 }
 
-// Only sessions bound to an ineligible static server use that server's fallback.
+// A static server's own fallback is used only for requests whose session is bound to that server
+// while it is unavailable.
 func TestForwardOfAMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -359,7 +362,8 @@ func TestForwardOfAMember(t *testing.T) {
 	})
 }
 
-// A hop names the farm at which the fallbacks end. The receiving agent follows no fallback.
+// The front follows all fallbacks itself and sends the final farm's name to the member's agent.
+// That agent does not follow any further fallback.
 func TestForwardToNodes(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

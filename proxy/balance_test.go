@@ -69,7 +69,7 @@ func TestWhenEmpty(t *testing.T) {
 	}
 }
 
-// "any" spreads requests over the reachable members.
+// With when_empty = "any", requests are spread over the reachable members.
 func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 4 {
@@ -247,7 +247,8 @@ func TestLastResortMembers(t *testing.T) {
 	}
 }
 
-// An unreachable member gets one request at a time, and all requests as soon as one succeeds.
+// While all members are down, an unreachable member gets only one request at a time. As soon as one
+// request succeeds, it gets all requests again.
 func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -288,8 +289,8 @@ func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	})
 }
 
-// If the whole farm is down, a member agent tries its origin although that is down too. An older
-// agent refuses the hop.
+// If health checks time out for every member of a farm, a member's agent still tries its origin as
+// a last resort. An agent of an older version refuses the request instead.
 func TestLastResortOverAHop(t *testing.T) {
 	for _, tc := range []struct {
 		what, why string
@@ -338,8 +339,9 @@ func TestLastResortOverAHop(t *testing.T) {
 	}
 }
 
-// A member that fails quickly looks idle. Its errors count as requests in flight so that it does
-// not attract all traffic, both at the front (byError) and in the load that member agents report.
+// A member that fails quickly looks idle, but must not attract all traffic. Its errors therefore
+// count as requests in flight, both in the front's byError step and in the load that its agent
+// reports.
 func TestFastFailuresDrawFewRequests(t *testing.T) {
 	for _, tc := range []struct {
 		what        string
@@ -393,7 +395,8 @@ func worksOrFails(works bool) http.HandlerFunc {
 func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
 func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
 
-// load runs clients that each send sequential requests to the front, with short pauses.
+// load runs the given number of clients for the given duration. Each sends requests to the front
+// one after another, with short pauses.
 func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
 	var all, bad atomic.Int64
 	var wg sync.WaitGroup
@@ -413,7 +416,8 @@ func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
 	return float64(all.Load()), float64(bad.Load())
 }
 
-// A redirect to a member uses the member's scheme and port, not the client's. Explain agrees.
+// A redirect to a member uses the member's scheme and port, not the client's. Explain must predict
+// the same redirect.
 func TestRedirectsToMembers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()

@@ -102,7 +102,7 @@ func TestDisconnectCancelsLastRequest(t *testing.T) {
 	}
 }
 
-// halfClosedConn has received a request and then the end of its input.
+// halfClosedConn is a connection whose client has sent a request and then closed its sending side.
 type halfClosedConn struct {
 	net.Conn
 	request io.Reader

@@ -16,8 +16,8 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// plain is a front, one static server that returns the same 1 KiB for every GET, and one client
-// connection, all on loopback. Neither the client nor the server allocates.
+// plain is the benchmark setup, all on loopback: a front, one client connection, and a static
+// server that returns the same 1 KiB for every GET. Neither the client nor the server allocates.
 type plain struct {
 	client  net.Conn
 	buf     []byte
@@ -30,7 +30,7 @@ const plainGET = "GET /index.html?a=b HTTP/1.1\r\nHost: www.example.com\r\nUser-
 
 func newPlain(tb testing.TB, done func(*Outcome)) *plain { return newRuled(tb, done, Rules{}) }
 
-// newRuled is newPlain with rules on its route.
+// newRuled is like newPlain, but applies the given rules to the route.
 func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	body := strings.Repeat("x", 1024)
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
@@ -130,7 +130,8 @@ func TestPlainGETAllocatesNothing(t *testing.T) {
 	}
 }
 
-// inHTTP2 returns the equivalent of p.get on a new HTTP/2 connection.
+// inHTTP2 opens an HTTP/2 connection and returns a function that sends the same request as p.get on
+// it.
 func (p *plain) inHTTP2(t *testing.T) (get func()) {
 	c, err := net.Dial("tcp", p.client.RemoteAddr().String())
 	if err != nil {

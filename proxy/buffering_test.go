@@ -45,7 +45,8 @@ func (c lateErrorConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// bufferLab is a buffering front and a member agent before a web server.
+// bufferLab is a test cluster in which a buffering front forwards to a member's agent, which
+// forwards to a web server.
 type bufferLab struct {
 	*lab
 	client *http.Transport
@@ -225,7 +226,8 @@ func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 }
 
 func TestLateShortBodyGetsContentLength(t *testing.T) {
-	// Firefox sends TE, and Java offers h2c. Neither makes the request a duplex stream.
+	// Firefox sends a TE header, and Java offers an upgrade to h2c. Neither header may cause the
+	// request to be treated as a bidirectional stream, which is not buffered.
 	for _, header := range []string{"A: b", "TE: trailers", "Connection: upgrade\r\nUpgrade: h2c"} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve(ownAddr, http.HandlerFunc(echo))

@@ -25,8 +25,8 @@ import (
 	"backhand/proxy/internal/certtest"
 )
 
-// visitScript fetches a hundred texts, a few at a time, posts forty bodies, and opens a WebSocket. Each answer says what it was asked for,
-// so that none can be taken for another.
+// visitScript is a page that sends 100 GETs, a few at a time, and 40 POSTs, and opens a WebSocket.
+// Each response identifies its request, so the script detects responses that were mixed up.
 const visitScript = `<!doctype html><title>visit</title><script>
 async function visit() {
 	let wrong = [];
@@ -70,7 +70,7 @@ func visited(w http.ResponseWriter, r *http.Request) {
 		defer ws.Close()
 		kind, text, _ := ws.ReadMessage()
 		_ = ws.WriteMessage(kind, text)
-		_, _, _ = ws.ReadMessage() // which answers the good bye
+		_, _, _ = ws.ReadMessage() // reading also replies to the close frame
 	case "/sum":
 		sum := sha256.New()
 		_, _ = io.Copy(sum, r.Body)
@@ -80,7 +80,7 @@ func visited(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// A real browser, over HTTP/1.1 and, since it speaks TLS, over HTTP/2.
+// Chromium must be able to use a site through the proxy, over HTTP/1.1 and over HTTP/2 with TLS.
 func TestChromium(t *testing.T) {
 	hosts.Need(t, "chromium")
 	for _, tc := range []struct{ scheme, proto string }{{"http", "HTTP/1.1"}, {"https", "HTTP/2.0"}} {
@@ -130,7 +130,7 @@ func TestChromium(t *testing.T) {
 	}
 }
 
-// visit opens a page in a Chromium of our own, and returns what it says.
+// visit opens url in a new Chromium process and returns the result that the page reports.
 func visit(t *testing.T, url string) (said string) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
@@ -140,7 +140,7 @@ func visit(t *testing.T, url string) (said string) {
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-quic", true),
 	)
-	runtime.LockOSThread() // Chromium is killed when the thread ends that has started it, and others end threads that they get
+	runtime.LockOSThread() // Chromium is killed if the thread that started it exits
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), opts...)
 	defer stop()

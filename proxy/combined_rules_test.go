@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// A rewritten request is retried or hedged over signed hops, and its response is then compressed or
-// replaced by an error page, with and without buffering.
+// Rules must work in combination. A rewritten request is retried or hedged between agents that sign
+// their messages. Its response is then compressed or replaced by an error page. The test runs with
+// and without buffering.
 func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 	text := compressibleText(5000)
 	for _, tt := range []struct{ name, first, second, coding, want string }{
@@ -38,7 +39,7 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
 						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: Rules{Buffer: buffer},
 					})})
-					l.steady(100, usualTime+time.Millisecond, "/a") // earns a hedge
+					l.steady(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
 
 					res := l.get("/a?q=1", "Accept-Encoding: gzip")
 					coding, body := res.Header.Get("Content-Encoding"), io.Reader(strings.NewReader(res.body))
@@ -58,8 +59,9 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 	}
 }
 
-// respondAfterWarmUp responds normally unless the query has q. Then it hangs, sends 503, or sends
-// the request's target and the text.
+// respondAfterWarmUp returns a handler that responds normally unless the query has the parameter q.
+// In that case, behavior selects whether it hangs, responds with 503, or responds with the request
+// target followed by text.
 func respondAfterWarmUp(behavior, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")

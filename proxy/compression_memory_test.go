@@ -23,7 +23,7 @@ func (l *lab) getEncoded(client *http.Transport, coding, target string) *http.Re
 	return res
 }
 
-// clientsByVersion returns clients that hold little unread data.
+// clientsByVersion returns a client for each HTTP version. The clients buffer little unread data.
 func (l *lab) clientsByVersion() map[string]*http.Transport {
 	h2 := l.h2()
 	h2.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 16 << 10}
@@ -58,8 +58,9 @@ func TestResponseWithoutEncoderIsUncompressed(t *testing.T) {
 	})
 }
 
-// Streams and stalled clients fill the budget. Pages are still compressed, and the long responses
-// stay intact. Every way in which a response ends returns its encoder.
+// Long responses (streams, and responses to stalled clients) compete for the memory budget of
+// compression encoders. Ordinary pages must still be compressed, and the long responses must stay
+// intact. Each encoder must be released, however its response ends.
 func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 	page, long := compressibleText(200), fmt.Sprintf("%x", randomBody(64<<10))
 	server := func(w http.ResponseWriter, r *http.Request) {

@@ -41,7 +41,8 @@ func compressingSite(l *lab) *Site {
 	}
 }
 
-// serveText serves a text with the response headers that the query lists.
+// serveText returns a handler that responds with text. The request's query specifies the response
+// headers.
 func serveText(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// digestOrigin responds with a body of the requested size and framing, built from the digest of the
-// request body.
+// digestOrigin responds with a body derived from the digest of the request body. The request
+// chooses the size and framing of the response.
 func digestOrigin(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("X-Early") != "" {
 		_, _ = io.CopyN(io.Discard, r.Body, 1)

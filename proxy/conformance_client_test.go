@@ -25,12 +25,12 @@ func send(text string) step {
 	}
 }
 
-// reads reads a complete response.
+// reads is a step in which the client reads a complete response and checks it.
 func reads(status int, want ...check) step {
 	return func(k *talk) { k.Helper(); k.reads(status, untilClose, want) }
 }
 
-// readsToHEAD reads a response to HEAD.
+// readsToHEAD is like reads, for the response to a HEAD request, which has no body.
 func readsToHEAD(status int, want ...check) step {
 	return func(k *talk) { k.Helper(); k.reads(status, noBody, want) }
 }
@@ -87,7 +87,8 @@ func readsRest(want ...check) step {
 	}
 }
 
-// readsBreak waits until the response is aborted in a way that cannot be mistaken for its end.
+// readsBreak waits until the response is aborted, and checks that the client cannot mistake it for
+// a complete response.
 func readsBreak(k *talk) { k.Helper(); k.broken(k.response, k.client) }
 
 // closes waits until the front has closed the connection.
@@ -115,8 +116,8 @@ func stays(k *talk) {
 	k.exchange("/on-the-same-connection")
 }
 
-// asAnnounced checks that the connection stays open unless the response announced its closing (RFC
-// 9112, section 9.6).
+// asAnnounced checks that the connection closes if the last response had "Connection: close", and
+// stays open otherwise (RFC 9112, section 9.6).
 func asAnnounced(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -145,7 +146,8 @@ func hangsUp(k *talk) { k.client.reset() }
 // anotherClient opens a new client connection for the following steps.
 func anotherClient(k *talk) { k.Helper(); k.dial() }
 
-// stillNot is like asAnnounced, for cases in which the origin is down.
+// stillNot is like asAnnounced, for tests in which the origin is down. If the connection stays
+// open, the next request must get the given error status.
 func stillNot(status int) step {
 	return func(k *talk) {
 		k.Helper()
@@ -201,7 +203,7 @@ func getsTimeout(k *talk) {
 	closes(k)
 }
 
-// byBytes sends bytes one by one.
+// byBytes makes the client send text one byte at a time.
 func byBytes(text string) step {
 	return func(k *talk) {
 		for _, b := range []byte(wire(text)) {
@@ -215,7 +217,7 @@ func listens(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.client, text) }
 }
 
-// with changes the site's settings.
+// with returns a step that applies change to the front's site configuration.
 func with(change func(*proxy.Site)) step {
 	return func(k *talk) {
 		s := k.site
@@ -224,5 +226,5 @@ func with(change func(*proxy.Site)) step {
 	}
 }
 
-// restores undoes the changes of with.
+// restores resets the site configuration after a step has changed it.
 func restores(k *talk) { k.handler.SetSite(&k.site) }

@@ -9,7 +9,7 @@ import (
 	"backhand/proxy"
 )
 
-// Connections: RFC 9112, section 9.
+// connectionRows tests connection management (RFC 9112, section 9).
 var connectionRows = []row{
 	{"9112-9.3 an HTTP/1.1 connection stays open", steps{asks, answers(ok), reads(200), stays, stays}},
 	{"9112-9.3 an origin connection is reused", steps{
@@ -218,12 +218,14 @@ var connectionRows = []row{
 	}},
 }
 
-// pipelined handles a GET that the client has already sent in a pipeline.
+// pipelined returns the steps that forward and answer a GET that the client has already sent as
+// part of a pipeline.
 func pipelined(path string) step {
 	return all(sees("GET "+path+" HTTP/1.1"), answers("HTTP/1.1 200 OK↵Content-Length: "+length(path)+"↵↵"+path), reads(200, content(path)))
 }
 
-// Responses that do not belong to the request: RFC 9112, sections 9.2, 6.3 and 11.
+// desyncRows tests that a client never gets a response that does not belong to its request (RFC
+// 9112, sections 9.2, 6.3 and 11).
 var desyncRows = []row{
 	{"9112-9.2 only the first of two responses in one write is used", steps{
 		asks, answers(ok + "HTTP/1.1 200 OK↵Content-Length: 5↵↵evil!"), reads(200, content("ok")), remember,
@@ -333,7 +335,7 @@ var desyncRows = []row{
 	}},
 }
 
-// long is a step with a text of n bytes.
+// long generates a text of n bytes, passes it to f, and runs the step that f returns.
 func long(n int, f func(text string) step) step {
 	return func(k *talk) { k.Helper(); f(bytesOf(n))(k) }
 }

@@ -7,7 +7,7 @@ import (
 	"backhand/proxy"
 )
 
-// Expectations and other context of messages: RFC 9110, section 10.
+// contextRows tests Expect and the other message context headers (RFC 9110, section 10).
 var contextRows = []row{
 	{"9110-10.1.1 100-continue goes end to end", steps{
 		send(expects), sees("POST / HTTP/1.1", has("Expect: 100-continue", "Content-Length: 5")),

@@ -25,12 +25,13 @@ func (k *talk) holds(m *message, want []check) {
 	}
 }
 
-// has checks that the message has exactly these lines for their header names, in this order.
+// has checks that the message contains the given header lines in this order, and no other lines
+// with the same names.
 func has(lines ...string) check {
 	return hasIn("the fields", lines, func(m *message) []field { return m.fields }, false)
 }
 
-// hasTrailers is has for trailers.
+// hasTrailers is like has, but checks the trailers instead of the headers.
 func hasTrailers(lines ...string) check {
 	return hasIn("the trailers", lines, func(m *message) []field { return m.trailers }, true)
 }
@@ -80,7 +81,8 @@ func framed(want framing) check {
 	return check{false, fmt.Sprintf("framing %d", want), func(m *message) (any, bool) { return m.kind, m.kind == want }}
 }
 
-// lawsOfRequests returns the invariants that a request sent by the front violates.
+// lawsOfRequests checks the rules that hold for every request that the front sends, and returns
+// those that m violates.
 func lawsOfRequests(m *message) (broken []string) {
 	breaks := func(format string, args ...any) { broken = append(broken, fmt.Sprintf(format, args...)) }
 	if words := strings.Split(m.start, " "); len(words) != 3 || words[2] != "HTTP/1.1" {
@@ -114,7 +116,8 @@ func lawsOfRequests(m *message) (broken []string) {
 	return append(broken, lawsOfBoth(m)...)
 }
 
-// lawsOfResponses is like lawsOfRequests for responses. old is set if the client uses HTTP/1.0.
+// lawsOfResponses checks the rules that hold for every response that the front sends, and returns
+// those that m violates. The parameter old is true if the client uses HTTP/1.0.
 func lawsOfResponses(m *message, old bool) (broken []string) {
 	breaks := func(format string, args ...any) { broken = append(broken, fmt.Sprintf(format, args...)) }
 	status := m.status()
@@ -163,7 +166,7 @@ func lawsOfBoth(m *message) (broken []string) {
 	return broken
 }
 
-// lists checks that a header lists these elements, ignoring case.
+// lists checks that the named header is a list of the given elements, ignoring case.
 func lists(name string, elements ...string) check {
 	return check{false, fmt.Sprintf("%s %q", name, elements), func(m *message) (any, bool) {
 		got := m.options(name)

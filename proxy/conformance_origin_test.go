@@ -50,7 +50,8 @@ func seesBreak(k *talk) { k.Helper(); k.broken(k.request, k.server) }
 // seesEnd waits for the end of the connection.
 func seesEnd(k *talk) { k.Helper(); _ = k.ended(k.server) }
 
-// forgets discards the rest of the request, which must either complete or end with the connection.
+// forgets makes the origin discard the rest of the request. Either the request must be completed or
+// the connection must close.
 func forgets(k *talk) {
 	k.Helper()
 	if !k.await(func() bool {
@@ -66,9 +67,8 @@ func forgets(k *talk) {
 	}
 }
 
-// seesNothingWhole is for requests with a malformed body: the origin may receive part of the
-// request, but the connection must close before it is complete. This is checked at the end of the
-// row.
+// seesNothingWhole allows the origin to receive part of a request with a malformed body. At the end
+// of the test case, the connection must have closed without the request being completed.
 func seesNothingWhole(k *talk) { k.broke = true }
 
 // answers makes the origin write text on the connection of the last request.
@@ -77,7 +77,8 @@ func answers(text string) step {
 	return func(k *talk) { k.server.put(text) }
 }
 
-// addsUnasked writes unsolicited bytes and waits until the front's kernel has received them.
+// addsUnasked makes the origin write unsolicited bytes, and waits until the front's kernel has
+// received them.
 func addsUnasked(text string) step {
 	return func(k *talk) {
 		answers(text)(k)
@@ -85,7 +86,7 @@ func addsUnasked(text string) step {
 	}
 }
 
-// answersByBytes writes bytes one by one.
+// answersByBytes makes the origin write text one byte at a time.
 func answersByBytes(text string) step {
 	return func(k *talk) {
 		for _, b := range []byte(wire(text)) {
@@ -94,7 +95,8 @@ func answersByBytes(text string) step {
 	}
 }
 
-// answersInBackground writes data that the front may read late or never.
+// answersInBackground makes the origin write text without blocking the test, since the front may
+// read it late or never.
 func answersInBackground(text string) step {
 	return func(k *talk) { k.server.putLater(wire(text), func() {}) }
 }
@@ -107,7 +109,8 @@ func answersAndCloses(text string) step {
 	}
 }
 
-// answersWithoutEnd writes until the connection is closed.
+// answersWithoutEnd makes the origin send the given headers and then an endless body, until the
+// connection is closed.
 func answersWithoutEnd(head string) step {
 	return func(k *talk) {
 		s, b := k.server, []byte(bytesOf(64<<10))
@@ -125,7 +128,7 @@ func hears(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.server, text) }
 }
 
-// originCloses closes the connection of the request seen last.
+// originCloses makes the origin close the connection on which it received the last request.
 func originCloses(k *talk) { _ = k.server.Close() }
 
 // originResets is like originCloses but resets the connection.
@@ -134,7 +137,8 @@ func originResets(k *talk) { k.server.reset() }
 // originIsGone makes the origin refuse new connections.
 func originIsGone(k *talk) { _ = k.origin.Close(); k.gone = true }
 
-// remember saves the current connections and messages; back restores them.
+// remember saves the current connections and messages, so that a later step can restore them or
+// compare with them.
 func remember(k *talk) { k.remembered = k.topic }
 
 func back(k *talk) { k.topic = k.remembered }
@@ -179,17 +183,17 @@ func returns(response string, status int, want ...check) step {
 	return all(asks, answers(response), reads(status, want...), stays)
 }
 
-// asks is a GET that reaches the origin.
+// asks is a step in which the client sends GET / and the origin receives it.
 var asks = all(send("GET / HTTP/1.1↵Host: a↵↵"), sees("GET / HTTP/1.1"))
 
-// refuses sends a request that the front must reject without forwarding anything. The client
-// receives the status, and the front reads no more from the connection.
+// refuses sends a request that the front must reject without forwarding anything. The client must
+// receive the given status, and then the connection must close.
 func refuses(status int, request string) step {
 	return all(send(request), reads(status, has("Connection: close")), closes)
 }
 
-// distrusts responds to a GET with a response that must not be forwarded. The origin connection
-// must not be reused.
+// distrusts makes the origin answer a GET with the given invalid response. The client must get 502
+// instead, and the front must close the origin connection.
 func distrusts(response string) step {
 	return all(asks, answers(response), reads(502), seesEnd, asAnnounced)
 }

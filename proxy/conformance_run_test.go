@@ -28,7 +28,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The RFC sections with requirements for intermediaries or for their own responses.
+// sections lists the RFC sections whose requirements apply to a proxy, either when it forwards
+// messages or when it generates responses.
 var sections = strings.Fields(`
 	9110-5.1 9110-5.3 9110-5.4 9110-5.5 9110-5.6.1 9110-6.5.1 9110-6.5.2 9110-6.6.1 9110-6.6.2
 	9110-7.1 9110-7.2 9110-7.4 9110-7.5 9110-7.6 9110-7.6.1 9110-7.6.2 9110-7.6.3 9110-7.7 9110-7.8

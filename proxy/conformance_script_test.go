@@ -31,7 +31,7 @@ type steps []step
 // step is one action or observation of the client or the origin. Steps run in order.
 type step func(*talk)
 
-// talk is the state of a running row.
+// talk is the state of a running conformance test case.
 type talk struct {
 	*testing.T
 	*ledger
@@ -54,7 +54,7 @@ type topic struct {
 	response *message // the last one that the client received
 }
 
-// self is the front's ID; its pseudonym is in Via fields.
+// self is the front's node ID. In Via headers, the front appears as the pseudonym below.
 var self = node.ID{0xfe, 0xed, 0xfa, 0xce}
 
 const pseudonym = "backhand-feedface"
@@ -70,7 +70,7 @@ func (r *row) run(t *testing.T) {
 	k.nothingElse()
 }
 
-// start runs a front with one route to one static server, the origin of this row.
+// start runs the origin of this test case, and a front with one route to it.
 func (k *talk) start() {
 	k.Helper()
 	k.site.ClientHead = 5 * time.Second
@@ -137,8 +137,8 @@ func (k *talk) dial() {
 
 func wire(text string) string { return strings.ReplaceAll(text, "↵", "\r\n") }
 
-// nothingElse checks that another client is served correctly and that the origin received no bytes
-// beyond those that the row consumed.
+// nothingElse checks that the front still serves a new client, and that the origin received no
+// bytes other than those that the test case expected.
 func (k *talk) nothingElse() {
 	k.Helper()
 	if k.Failed() {
@@ -192,8 +192,8 @@ func (k *talk) exchange(path string) {
 	reads(200, content(path))(k)
 }
 
-// take waits for a header section on one of the streams and consumes it. If there are several, it
-// picks the one that begins with start.
+// take waits until one of the streams has received complete headers, and consumes them. If several
+// streams have, it picks the one whose first line begins with the string start.
 func (k *talk) take(from func() []*stream, start string) (m *message, s *stream) {
 	k.Helper()
 	var err error
@@ -216,7 +216,7 @@ func (k *talk) take(from func() []*stream, start string) (m *message, s *stream)
 	return m, s
 }
 
-// there describes the unconsumed data of all streams.
+// there describes the unconsumed data of all streams, for use in failure messages.
 func (k *talk) there() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -287,7 +287,7 @@ func (k *talk) ended(s *stream) error {
 	return s.err
 }
 
-// raw waits for these bytes and consumes them.
+// raw waits until s has received the bytes in want, and consumes them.
 func (k *talk) raw(s *stream, want string) {
 	k.Helper()
 	if !k.await(func() bool {

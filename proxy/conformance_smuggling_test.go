@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// smuggle follows each message that must be rejected. If it were parsed as a request, the origin or
-// the client would see an extra message.
+// smuggle is a request that is appended to each message that must be rejected. If the front wrongly
+// parses it, the origin or the client sees an extra message.
 const smuggle = "GET /evil HTTP/1.1↵Host: evil↵↵"
 
 // smugglingRows returns messages that HTTP parsers disagree on. No part of them may be forwarded.
@@ -26,7 +26,7 @@ func smugglingRows() (rows []row) {
 	return slices.Concat(rows, startRows)
 }
 
-// Data that is not a request at all.
+// startRows tests data that is not an HTTP/1 request at all.
 var startRows = []row{
 	{"9112-2.3 the preface of HTTP/2 in the place of a second request is refused", steps{
 		asks, answers(ok), reads(200), refuses(505, "PRI * HTTP/2.0↵↵SM↵↵"),
@@ -173,7 +173,8 @@ var refusals = []verdict{
 	{"9112-6.3 a bad length with GET", 400, "GET / HTTP/1.1↵Host: a↵Content-Length: x↵↵hello"},
 }
 
-// spoiled are malformed chunked bodies. The client gets 400, and the origin no complete request.
+// spoiled lists malformed chunked request bodies. The client must get 400, and the origin must not
+// receive a complete request.
 var spoiled = []verdict{
 	{name: "9112-7.1 a non-numeric size", text: "x↵hello↵0↵↵"},
 	{name: "9112-7.1 an empty size", text: "↵hello↵0↵↵"},

@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// patience is how long a row waits for an immediate event, allowing for a busy machine.
+// patience is the timeout for events that should happen at once. It is generous, to allow for a
+// busy machine.
 const patience = 10 * time.Second
 
-// ledger guards the received data of all streams of a row with one lock, so that the row can wait
-// for any of them.
+// ledger guards the received data of all connections of a test case with one lock, so that the test
+// can wait for data on any of them.
 type ledger struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed at the next change
@@ -112,7 +113,7 @@ func (s *stream) written() {
 	}
 }
 
-// reset ends the connection such that the other end sees an error.
+// reset closes the connection with a TCP reset, so that the peer sees an error.
 func (s *stream) reset() {
 	_ = s.SetLinger(0)
 	_ = s.Close()
@@ -179,7 +180,7 @@ const (
 	untilClose
 )
 
-// values returns the values of all lines of that name.
+// values returns the values of all header lines in list that have the given name.
 func values(list []field, name string) (out []string) {
 	for _, f := range list {
 		if strings.EqualFold(f.name, name) {
@@ -191,7 +192,7 @@ func values(list []field, name string) (out []string) {
 
 func (m *message) values(name string) []string { return values(m.fields, name) }
 
-// options returns the elements of a field that is a list of tokens, in lower case.
+// options splits the named header into its comma-separated tokens and returns them in lower case.
 func (m *message) options(name string) (out []string) {
 	for e := range strings.SplitSeq(strings.Join(m.values(name), ","), ",") {
 		if e = strings.ToLower(strings.TrimSpace(e)); e != "" {
@@ -266,8 +267,8 @@ func (m *message) frame(otherwise framing) error {
 	return nil
 }
 
-// read decodes the available part of the body and may be called again with more data. If the body
-// is complete (done), used is the number of bytes of b that it consumed.
+// read decodes as much of the body as b contains, and may be called again with more data. Once the
+// body is complete, it returns done = true and the number of bytes of b that it consumed.
 func (m *message) read(b []byte, ended error) (used int, done bool, err error) {
 	switch m.kind {
 	case sized:

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// fullRoom returns a front whose connection limit allows seven clients and a peer, and seven
-// connected clients that have each written sent.
+// fullRoom starts a front that is at its connection limit for clients: of eight slots, one is
+// reserved for other agents and seven are in use. It returns the front and the seven client
+// connections. Each client has written the string in the parameter sent.
 func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
 	l.addPhysical("web", "app", "http://10.0.0.9:80")
 	l.serve("10.0.0.9:80", named("app"))

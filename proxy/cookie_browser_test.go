@@ -21,8 +21,8 @@ import (
 	"backhand/proxy/internal/certtest"
 )
 
-// A browser keeps its member when it switches between https and http, as on a site that mixes both.
-// The host name is not a local one, because browsers treat those specially.
+// A browser must stay on the same member when it switches between https and http. The test avoids
+// local host names, because browsers treat those specially.
 func TestABrowserStaysWithItsMemberByHTTPAndHTTPS(t *testing.T) {
 	hosts.Need(t, "chromium")
 	var members []node.Physical

@@ -20,7 +20,8 @@ const appKey = "correct-horse-battery-staple"
 
 func appCookie() *proxy.Cookie { return proxy.NewCookie("athena", []byte(appKey)) }
 
-// documented returns the line of code that the example gives for creating a cookie in a language.
+// documented returns the line of example code that creates a routing cookie in the given
+// programming language.
 func documented(t *testing.T, language string) string {
 	t.Helper()
 	file, err := os.ReadFile("../contrib/examples/cookie.toml")
@@ -69,7 +70,8 @@ func TestDocumentedCookieExamples(t *testing.T) {
 	}
 }
 
-// This test contains and runs the documented Go line.
+// The Go line in the documented cookie example must work. This test contains a copy of the line,
+// checks that the copy matches, and runs it.
 func TestDocumentedCookieExampleInGo(t *testing.T) {
 	own, err := os.ReadFile("cookie_examples_test.go")
 	if err != nil {

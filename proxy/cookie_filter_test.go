@@ -18,8 +18,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// withEchoes starts a front whose farm web has app1 and app2, which echo the request. The chain
-// picks app2.
+// withEchoes starts a front whose farm web has the members app1 and app2, which both echo the
+// request. The balancing chain picks app2.
 func withEchoes(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
@@ -35,8 +35,8 @@ func withEchoes(l *lab) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// A member receives a routing cookie only if it names the member or its farm. Other cookies are
-// unchanged.
+// A routing cookie is forwarded only if it names the receiving member or that member's farm. Other
+// cookies are forwarded unchanged.
 func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withEchoes(l)
@@ -115,8 +115,8 @@ func TestForwardURLSeesNoCookie(t *testing.T) {
 	})
 }
 
-// Without a route the cookie does not affect routing, but it is still hidden from members that it
-// does not name.
+// If a request matches no route, the routing cookie does not affect where it goes. The cookie is
+// still removed unless it names the receiving member.
 func TestCookieWithoutARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -140,7 +140,8 @@ func TestCookieWithoutARoute(t *testing.T) {
 	})
 }
 
-// On a hop, the front selects the member and filters the cookies. The member agent removes nothing.
+// When a request passes through two agents, the front selects the member and filters the cookies.
+// The member's agent removes nothing.
 func TestCookieOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// wants returns a cookie value that is valid for an hour.
+// wants returns a signed routing cookie value with the given action and target, valid for an hour.
 func wants(do, target string) string { return saidBy(testCookie(), do, target) }
 
 func saidBy(c *Cookie, do, target string) string {
@@ -24,7 +24,8 @@ func saidBy(c *Cookie, do, target string) string {
 	return v
 }
 
-// carries returns a Cookie header with these values between unrelated cookies.
+// carries returns a Cookie header that has a routing cookie for each value, surrounded by unrelated
+// cookies.
 func carries(values ...string) string {
 	f := "Cookie: a=1"
 	for _, v := range values {
@@ -79,13 +80,13 @@ func (tc *cookieCase) check(t *testing.T, l *lab) {
 	}
 }
 
-// app1Is returns a standing map that sets the state of app1.
+// app1Is returns a map of member states in which app1 has the state s.
 func app1Is(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s} }
 
 const memberTakesNone = `A cookie pins this request to a member of farm "web" that is unavailable.`
 
-// As in mod_athena, sticky, sticky while up, and move to a farm are three distinct instructions,
-// and each requires the secret key.
+// As in mod_athena, a routing cookie can give three distinct instructions: always use a member, use
+// a member while it is up, or move to a farm. Each must be signed with the secret key.
 func TestAthena18StickyStickyWhileUpAndMoveToFarmAreDistinguishableAndNeedTheSecretKey(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -231,7 +232,8 @@ func repeat(s string, n int) (list []string) {
 	return list
 }
 
-// The cookie is ignored without [cookie] and on a hop.
+// The routing cookie is ignored if the configuration has no [cookie] section, and in requests from
+// other agents.
 func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l, func(s *Site) { s.Cookie = nil })
@@ -239,7 +241,8 @@ func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	})
 }
 
-// With stick, a request is tried once on the named member only. With stay, it is retried on others.
+// If the connection to the member named in a cookie fails, a "stick" cookie allows no other member.
+// A "stay" cookie lets the request be retried on other members.
 func TestCookiesAndConnectionsThatFail(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -293,7 +296,8 @@ func TestCookiesAndRetries(t *testing.T) {
 	})
 }
 
-// A draining node keeps its bound clients. A node with missing heartbeats gets only stick requests.
+// A draining node still gets requests whose cookie names it. A node whose heartbeats are missing
+// gets them only if the cookie's action is "stick".
 func TestCookiesThatNameNodes(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -342,7 +346,7 @@ func TestCookiesThatNameNodes(t *testing.T) {
 	})
 }
 
-// Explain matches what happens to a real request.
+// For a request with a routing cookie, Explain must predict what happens to the real request.
 func TestExplainCookies(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := withFarms(l)
@@ -402,8 +406,8 @@ func TestExplainCookies(t *testing.T) {
 	})
 }
 
-// A host reinstalled with the same name at another address is a new node, and the old node is still
-// listed.
+// If two members have the name in a cookie, the available one is chosen. This happens when a host
+// is reinstalled at another address while its old node is still listed.
 func TestCookiePrefersAvailableMemberOfSameName(t *testing.T) {
 	for _, tc := range []struct {
 		what  string

@@ -95,7 +95,7 @@ func TestSessionCookieOverAHop(t *testing.T) {
 			}))
 		}
 		for _, n := range l.nodes[1:] {
-			s := l.toWeb("addSession OTHER") // routes do not apply to hops
+			s := l.toWeb("addSession OTHER") // the member's agent ignores routes for forwarded requests
 			s.Origins = []*Origin{origin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}
 			l.agent(n.Name, n.Addr.String(), s)
 		}
@@ -132,8 +132,8 @@ func TestSessionCookieOverAHop(t *testing.T) {
 	})
 }
 
-// Browsers neither send a Secure cookie over http nor let an http response replace it. So both
-// schemes share one cookie, unless configured otherwise.
+// By default, HTTP and HTTPS share one session cookie without the Secure attribute. Browsers would
+// neither send a Secure cookie over HTTP nor let an HTTP response replace it.
 func TestSessionCookieWorksOverHTTPAndHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -238,8 +238,8 @@ func (v *visitor) get(path string) (host, session string) {
 	return host, session
 }
 
-// Each visitor has a separate session and keeps its member, whatever the proxy's cookie is named
-// and whichever response arrives first.
+// Each visitor must get a separate application session and stay on one member. This must hold for
+// any name of the proxy's cookie, and whichever response arrives first.
 func TestClientsDoNotShareASession(t *testing.T) {
 	for _, row := range []struct{ cookie, chain string }{
 		{"PHPSESSID", "bySession PHPSESSID, byRandom, addSession PHPSESSID"},
@@ -293,7 +293,8 @@ func TestClientsDoNotShareASession(t *testing.T) {
 	}
 }
 
-// Clients may still hold a cookie from older agents, which used PHP's cookie name.
+// Older agents stored the member in a cookie with the name of PHP's session cookie, so clients of
+// one member shared a PHP session. Clients that still hold such a cookie must stop sharing it.
 func TestASharedSessionEnds(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -321,8 +322,9 @@ func TestASharedSessionEnds(t *testing.T) {
 	})
 }
 
-// A proxy cookie that the application could mistake for its own is removed, also on a hop and next
-// to a routing cookie. Other cookies are unchanged.
+// If the proxy's cookie has the name of an application's session cookie, it is removed before the
+// request reaches the application. This also holds with two agents, and next to a routing cookie.
+// Other cookies are unchanged.
 func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"addSession PHPSESSID"})
 	if errs != nil {

@@ -24,7 +24,7 @@ func testCookie() *Cookie { return NewCookie("athena", []byte(cookieKey), []byte
 // cookieTime is when the test cookies are verified, and cookieUntil when they expire.
 var cookieTime, cookieUntil = time.Unix(1_790_000_000, 0), time.Unix(1_790_003_600, 0)
 
-// The values were made by Python's hmac and urllib.parse.
+// Signed cookie values must match those computed independently with Python's hmac and urllib.parse.
 func TestCookieValues(t *testing.T) {
 	for _, tc := range []struct {
 		in    Instruction
@@ -108,7 +108,8 @@ func TestInvalidCookies(t *testing.T) {
 	}
 }
 
-// An expired cookie still yields its instruction. A forged one does not.
+// Verify returns the instruction of an expired cookie along with the error, but not that of a
+// forged cookie.
 func TestExpiredCookieReturnsItsInstruction(t *testing.T) {
 	in, err := testCookie().Verify(signedText(cookieKey, "v1.farm.1789999999.gold"), cookieTime)
 	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "ignored: expired" {
@@ -174,7 +175,8 @@ func TestSignedCookiesRoundTrip(t *testing.T) {
 	})
 }
 
-// Any value that parses survives signing again, and no unsigned value is accepted.
+// FuzzCookie checks that an accepted cookie can be signed again with the same meaning, and that no
+// cookie is accepted without a valid signature.
 func FuzzCookie(f *testing.F) {
 	f.Add("v1.stick.1790003600.app1.1DyPq0HpIPqNvBreH1ybr8uY2lm5j99TPLNJGLBIlyY")
 	f.Add("v1.farm.1790003600.%67old..AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA")

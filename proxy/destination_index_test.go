@@ -26,15 +26,17 @@ func (v *countingValues) AppendHeader(dst []string, _ string) []string {
 type rewriteWork struct {
 	lookups     int // route lookups per request
 	allocations int // per request
-	entrances   int // that the audit examines, per route
+	entrances   int // routes to a farm that the audit examines, per route
 }
 
-// measureRewrites builds n routes with the target, in which N is the route's number.
+// measureRewrites builds a site with n routes that rewrite to target, and measures its cost. The
+// letter N in target is replaced by each route's number. The parameter guard selects the access
+// rules.
 func measureRewrites(t *testing.T, n int, target, guard string, inherit Inheritance) (w rewriteWork) {
 	chain, office := anyChain(t), networks("10.0.0.0/8")
 	list := []Route{
 		{Farm: "web", Chain: chain},
-		{When: `header("Count") == "1"`, Answer: 503}, // every lookup tests it
+		{When: `header("Count") == "1"`, Answer: 503}, // each route lookup reads this header, which counts the lookups
 		{Path: "/any", PathRegex: `^/any/(.*)$`, Farm: "web", Chain: chain, To: "/{path.1}", Rules: Rules{Inherit: inherit}},
 	}
 	switch guard {
@@ -103,7 +105,7 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 			for _, inherit := range []Inheritance{InheritDefault, InheritAccess} {
 				a, b := measureRewrites(t, few, target, guard, inherit), measureRewrites(t, many, target, guard, inherit)
 				if guard == "below" && inherit == InheritDefault && !strings.Contains(target, "N") {
-					b.entrances = 0 // each route does lead to the destinations that the others protect
+					b.entrances = 0 // growth is expected: every route reaches paths that the others protect
 				}
 				if b.lookups > a.lookups || b.allocations >= a.allocations+many-few || b.entrances > a.entrances+1 {
 					t.Errorf("to %s, guard %s, inherit %d: %d routes cost %+v, and %d cost %+v", target, guard, inherit, few, a, many, b)
@@ -113,7 +115,8 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 	}
 }
 
-// The index must still find the one route among many that protects a destination.
+// If only one of many rewriting routes protects a destination, the index must find that route and
+// its rules must apply.
 func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 	for target, request := range map[string]string{
 		"/app/N-{path.1}":                  "/app/N-a",
@@ -144,7 +147,8 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 	}
 }
 
-// A request gets only one of two equal rules, which is no bypass of the other.
+// Two routes lead to the same destination and have equal access rules. The audit must not report
+// either route as a bypass of the other.
 func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
 	chain, guarded := anyChain(t), Rules{Inherit: InheritAccess, Allow: networks("10.0.0.0/8")}
 	s := siteWith(t, false,

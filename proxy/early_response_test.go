@@ -24,7 +24,8 @@ import (
 	"backhand/proxy"
 )
 
-// startClientSite serves the clients in testdata. The channel receives the browser's result.
+// startClientSite starts the site that the test clients in testdata use. The returned channel
+// receives the result that the browser reports.
 func startClientSite(t *testing.T) (*url.URL, <-chan string) {
 	result := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -51,8 +52,8 @@ func startClientSite(t *testing.T) (*url.URL, <-chan string) {
 	return &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}, result
 }
 
-// browserCommand returns the command line of a browser that accepts cert at addr. Its background
-// requests go to deadEnd, which stands in for a proxy.
+// browserCommand returns the command line of a browser that accepts the certificate cert at addr.
+// The browser's background requests go to a dummy proxy, so they never leave the machine.
 func browserCommand(t *testing.T, browser, profile, addr string, cert []byte) []string {
 	deadEnd := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(deadEnd.Close)

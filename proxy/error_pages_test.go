@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// pagesOf returns rules with a page for each key, whose body is the name and the key.
+// pagesOf returns response rules with an error page for each key. The body of each page consists of
+// the given name and the key.
 func pagesOf(t *testing.T, name string, keys ...string) *ResponseRules {
 	r := &ResponseRules{ErrorPages: map[string]*ErrorPage{}}
 	for _, key := range keys {

@@ -16,8 +16,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// An error that affects the client, or would have without a retry, counts once as a member failure.
-// Errors caused by the client do not count.
+// A member's error counts as exactly one failure of that member, even if a retry hides it from the
+// client. Errors caused by the client do not count.
 func TestFailures(t *testing.T) {
 	get := "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 	post := "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello"
@@ -29,7 +29,8 @@ func TestFailures(t *testing.T) {
 			}
 		}
 	}
-	// goesOn sends the response and then stalls without closing the connection.
+	// goesOn returns a member that sends the given response and then stalls without closing the
+	// connection.
 	goesOn := func(answer string) func(int, net.Conn, *bufio.Reader) {
 		return func(n int, c net.Conn, r *bufio.Reader) {
 			answers(answer)(n, c, r)
@@ -133,7 +134,7 @@ func readToEnd(c net.Conn, method string) {
 	}
 }
 
-// hangUp closes c once everything is blocked.
+// hangUp waits until all other goroutines are blocked, and then closes c.
 func hangUp(c net.Conn) {
 	synctest.Wait()
 	_ = c.Close()
@@ -152,8 +153,8 @@ func waitLong(c net.Conn) {
 	hangUp(c)
 }
 
-// On a hop, both the front and the member agent count the origin's errors. The front does not count
-// a refusal as a failure.
+// With two agents, an origin's error counts as a failure at both the front and the member's agent.
+// If the member's agent refuses a request, the front counts no failure.
 func TestFailuresOverAHop(t *testing.T) {
 	for _, tc := range []struct {
 		what, path   string
@@ -204,7 +205,8 @@ func TestErrorOnIsChecked(t *testing.T) {
 	})
 }
 
-// If incomplete headers follow the previous request's body, the log shows the part that arrived.
+// A client completes a request with a body, and then sends only part of the next request's headers.
+// The log must show that part intact.
 func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -241,8 +243,8 @@ func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	})
 }
 
-// told formats the response faults of an outcome: member, farm, kind, and whether the response was
-// rejected.
+// told formats the invalid responses recorded in o. For each, it gives the member, the farm, the
+// kind of fault, and whether the response was rejected.
 func told(o *Outcome) string {
 	var all []string
 	for _, f := range o.Faults {
@@ -260,13 +262,14 @@ const (
 	lfOnly     = "HTTP/1.1 200 OK\nContent-Length: 2\n\nhi"
 )
 
-// After an ambiguous response, the request is retried on exactly one other member. The client is
-// told what was wrong. No member failure is counted, so one bad page cannot eject every member.
+// After an ambiguous response, the request is retried on exactly one other member. If that fails
+// too, the error response names the fault. No member failure is counted, so that one bad page
+// cannot take every member out of service.
 func TestAmbiguousResponses(t *testing.T) {
 	for _, tc := range []struct {
 		what           string
 		request        string
-		first, others  string // responses
+		first, others  string // responses of the first member and of the other members
 		status         int
 		asked, unclear int
 		failed         uint64
@@ -317,8 +320,8 @@ func TestAmbiguousResponses(t *testing.T) {
 	}
 }
 
-// The same applies over a hop. The front learns the fault and counts it neither as a failure nor as
-// a refusal of the member agent.
+// If an origin behind a member's agent sends an ambiguous response, that agent reports the fault to
+// the front. The front counts neither a failure nor a refusal.
 func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 	for _, tc := range []struct {
 		answer string

@@ -60,7 +60,7 @@ func someCookie() candidacy.MemberCookie {
 	return set.For(nil, nil)
 }
 
-// Robustness against misbehaving members and clients, and against panics.
+// The tests below check robustness against misbehaving members and clients, and against panics.
 
 // Partial headers from a failed member are not prepended to the next member's response.
 func TestTruncatedHeadersLeaveNoState(t *testing.T) {
@@ -202,7 +202,8 @@ func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Ad
 	return h, ln.Addr().String()
 }
 
-// An aborted close-delimited response must not look complete over TLS.
+// If a member aborts a response that has neither a length nor chunks, a TLS client must see an
+// error instead of a clean end of the connection.
 func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 	server, client := keyPair(t)
 	member := listenLoopback(t, func(c net.Conn) {
@@ -319,8 +320,8 @@ func (c *slowDeadline) SetReadDeadline(time.Time) error {
 	return nil
 }
 
-// Shutdown interrupts idle connections, but not one whose request arrives at that moment: its body
-// would appear to have timed out.
+// Shutdown interrupts idle connections. It must not interrupt a connection on which a request
+// arrives at the same moment, or reading the request body would time out.
 func TestShutdownDoesNotInterruptARequest(t *testing.T) {
 	c := &slowDeadline{begun: make(chan struct{}), release: make(chan struct{})}
 	conn := &trackedConn{socket: c}

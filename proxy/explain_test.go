@@ -90,8 +90,8 @@ func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 	})
 }
 
-// A Question and its Explanation are plain values that can be stored and replayed. The explanation
-// covers every member, including those that the chain filtered out in advance.
+// A Question and its Explanation are plain values that can be stored and replayed. The Explanation
+// lists every member, even those that were excluded before the balancing chain ran.
 func TestExplanationIsPlainData(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 100 {

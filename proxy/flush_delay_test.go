@@ -20,7 +20,8 @@ func jsonRow(i int) string {
 	return fmt.Sprintf(`{"id": %d, "status": "shipped", "country": "DE", "currency": "EUR", "total": %d}`+"\n", i, i*7%500)
 }
 
-// serveRows sends the query's number of rows. With a gap, it flushes and pauses after each one.
+// serveRows sends as many JSON rows as the query parameter "rows" specifies. If the parameter "gap"
+// is a duration, it flushes and pauses for that long after each row.
 func serveRows(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	rows, _ := strconv.Atoi(r.FormValue("rows"))
@@ -36,7 +37,8 @@ func serveRows(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// withRowServers runs test with a compressing front, for each way to reach serveRows.
+// withRowServers runs test once for each topology in which a compressing front forwards to
+// serveRows.
 func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
 	throughAgents(t, compressingSite, serveRows, test)
 	for _, scheme := range []string{"https", "h2c"} {
@@ -47,7 +49,7 @@ func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
 					l.serveH2C(ownAddr, http.HandlerFunc(serveRows))
 				} else {
 					cfg := &tls.Config{Certificates: []tls.Certificate{certtest.SelfSigned(t, "example.com")}}
-					cfg.SessionTicketsDisabled = true // they would deadlock an unbuffered connection
+					cfg.SessionTicketsDisabled = true // session tickets would deadlock an unbuffered connection
 					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.listen(ownAddr)
 					go func() { _ = srv.Serve(tls.NewListener(ln, cfg)) }()
 					t.Cleanup(func() { _ = srv.Close() })
@@ -61,8 +63,9 @@ func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
 	}
 }
 
-// The reference is level 6 of the standard library, which is close to nginx's level 6. Like nginx,
-// it flushes each piece only if the response is a stream that is not buffered.
+// A response that arrives in small pieces must compress almost as well as with nginx. The reference
+// size comes from compress/gzip at level 6. Like nginx, the reference flushes after each piece only
+// for unbuffered streams.
 func TestCompressedSizeOfPieces(t *testing.T) {
 	const rows = 400
 	referenceSize := func(flush bool) int {
@@ -94,7 +97,8 @@ func TestCompressedSizeOfPieces(t *testing.T) {
 	})
 }
 
-// The delay is bounded even if the member never pauses, and no row is lost if it breaks off.
+// Compression may delay a row only for a bounded time, even if the member sends without a pause. If
+// the member aborts the response, the client must still get all rows sent so far.
 func TestDelayOfCompressedRows(t *testing.T) {
 	withRowServers(t, func(t *testing.T, l *lab) {
 		client := l.clientsByVersion()["HTTP/1.1"]

@@ -18,7 +18,8 @@ import (
 
 const authAddr = "10.0.1.1:80"
 
-// authService admits the cookie session=NAME as that user, and records its requests.
+// authService is a fake authentication service. It accepts a request with the cookie session=NAME
+// as the user NAME, and records all requests.
 type authService struct {
 	mu       sync.Mutex
 	requests []*http.Request
@@ -74,7 +75,8 @@ func (l *lab) forwardAuth() *ForwardAuth {
 	}
 }
 
-// siteWithAuth protects /admin, except for /admin/open.
+// siteWithAuth returns a site that requires forward authentication for /admin, except for
+// /admin/open.
 func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
 	return l.ruledSite(append(more,
 		Route{Path: "/admin", Rules: Rules{ForwardAuth: a}},
@@ -82,7 +84,8 @@ func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
 		Route{Farm: "web"})...)
 }
 
-// inAuthLab runs f with siteWithAuth on a front and on the agent of the member, which echoes.
+// inAuthLab runs f with a front and a member's agent that both use siteWithAuth. The member's
+// origin echoes requests.
 func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Handler)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {

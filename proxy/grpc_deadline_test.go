@@ -14,8 +14,8 @@ import (
 	"backhand/proxy"
 )
 
-// When the member also enforces the deadline, the client gets DeadlineExceeded whichever side
-// notices it first.
+// If both the proxy and the member enforce a gRPC deadline, the client must get DeadlineExceeded,
+// whichever of them notices the deadline first.
 func TestGRPCDeadlines(t *testing.T) {
 	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {

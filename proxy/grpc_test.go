@@ -39,8 +39,8 @@ type callEnded struct {
 
 type grpcServer struct{ ended chan callEnded }
 
-// unary answers with the message in upper case; "fail" fails, and "wait" waits until the client
-// gives up.
+// unary returns the message in upper case. For the message "fail" it returns an error, and for
+// "wait" it blocks until the client gives up.
 func (s *grpcServer) unary(ctx context.Context, message string) (string, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	_ = grpc.SetHeader(ctx, metadata.Pairs("x-head", strings.Join(md["x-from-client"], ",")))
@@ -57,7 +57,7 @@ func (s *grpcServer) unary(ctx context.Context, message string) (string, error) 
 	return strings.ToUpper(message), nil
 }
 
-// stream answers each message twice, and ends when the client does, or with "fail".
+// stream replies twice to each message. It ends when the client closes the stream or sends "fail".
 func (s *grpcServer) stream(st grpc.ServerStream) error {
 	st.SetTrailer(metadata.Pairs("x-trailer", "last"))
 	for n := 0; ; n++ {

@@ -84,7 +84,7 @@ func TestH2CMemberWithoutHTTP2(t *testing.T) {
 				if r.StatusCode != 200 || r.body != "other" || o.Attempts != 2 || time.Since(begun) > DefaultConnect+time.Second {
 					t.Errorf("%d %q after %d attempts and %v", r.StatusCode, r.body, o.Attempts, time.Since(begun))
 				}
-				slow := name == "it says nothing for long" // a single timeout does not mark it unreachable
+				slow := name == "it says nothing for long" // a single timeout does not mark the member unreachable
 				if l.liveOf("web", "p").Unreachable(time.Now()) == slow {
 					t.Errorf("it counts as reachable: %v", slow)
 				}
@@ -290,7 +290,8 @@ func TestH2CTruncatedBody(t *testing.T) {
 	}
 }
 
-// The member behaves like nginx with keepalive_requests 7.
+// All requests must succeed if a member ends each connection after seven requests, as nginx does
+// with keepalive_requests 7.
 func TestH2CMemberEndsEachConnectionAfterAFewRequests(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const seventh = 13

@@ -24,7 +24,8 @@ type frameMember struct {
 	enc *hpack.Encoder
 }
 
-// laterWriter writes from its own goroutine, because a net.Pipe deadlocks if both ends write.
+// laterWriter queues writes for a separate goroutine, because a net.Pipe deadlocks if both ends
+// write at once.
 type laterWriter chan []byte
 
 func newLaterWriter(c net.Conn) laterWriter {
@@ -48,8 +49,8 @@ func (w laterWriter) Write(b []byte) (int, error) {
 // Close closes the connection after all pending writes.
 func (w laterWriter) Close() error { w <- nil; return nil }
 
-// serveFrames runs a member that calls answer for each complete request, with its connection number
-// and stream ID.
+// serveFrames runs an HTTP/2 member at addr. For each complete request, it calls the function
+// answer with the connection number and the stream ID.
 func (l *lab) serveFrames(addr string, answer func(m *frameMember, conn int, stream uint32)) {
 	l.rawMember(addr, func(n int, c net.Conn, r *bufio.Reader) {
 		if _, err := io.CopyN(io.Discard, r, int64(len(http2.ClientPreface))); err != nil {
@@ -172,7 +173,7 @@ func TestH2CInvalidResponses(t *testing.T) {
 	}
 }
 
-// finalReply is a response that is not interim, and how its body ended.
+// finalReply holds a final (non-1xx) response and the result of reading its body.
 type finalReply struct {
 	*http.Response
 	body string
@@ -229,7 +230,7 @@ func TestH2CUnprocessedRequestsAreRetried(t *testing.T) {
 				for _, body := range []string{"Content-Length: 2\n\nhi", "Transfer-Encoding: chunked\n\n2\nhi\n0\n\n"} {
 					left = 0
 					l.get("/")      // so that the stream is not the connection's first
-					synctest.Wait() // for its outcome
+					synctest.Wait() // waits until the request's outcome is recorded
 					left = tc.times
 					want := "fine"
 					if tc.refusals > 0 {
@@ -276,7 +277,8 @@ func TestH2CConnectionLostOnReuse(t *testing.T) {
 	}
 }
 
-// A request is not retried once more of its body was sent than the replay buffer holds.
+// A refused request is not retried if the part of its body that was already sent no longer fits in
+// the replay buffer.
 func TestH2CRefusedTooLate(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.rawMember(h2cAddr, func(_ int, c net.Conn, r *bufio.Reader) {

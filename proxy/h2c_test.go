@@ -127,8 +127,9 @@ func TestH2CBodiesPassUnchanged(t *testing.T) {
 							t.Errorf("%s, %d bytes, length known %v, to %s: %d came back, %d announced, status %d: %.200s",
 								name, size, known, path, len(got), res.ContentLength, res.StatusCode, got)
 						}
-						// A body that is fully buffered before the headers are sent always gets a
-						// length.
+						// The member must see the right length if the client declared one.
+						// Otherwise it may see the right length (if the body was fully buffered) or
+						// none.
 						if got := res.Header.Get("X-Length"); got != fmt.Sprint(size) && (known || got != "-1") {
 							t.Errorf("%s: of %d bytes, length known %v, the member saw %s announced", name, size, known, got)
 						}
@@ -253,8 +254,8 @@ func TestH2CIsNotUpgraded(t *testing.T) {
 	})
 }
 
-// Requests share a connection until it idles out. More connections are opened to respect the
-// member's stream limit.
+// Requests to an h2c member share one connection until its idle timeout. More connections are
+// opened when the member's stream limit is reached.
 func TestH2CConnections(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var now, most atomic.Int64
@@ -329,7 +330,8 @@ func TestH2CQueueFull(t *testing.T) {
 	})
 }
 
-// A member agent forwards a hop to an h2c origin and meters it.
+// A member's agent forwards a request from the front to its h2c origin, and counts the request in
+// the origin's load.
 func TestH2COriginBehindAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serveH2C("127.0.0.1:8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

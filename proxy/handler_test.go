@@ -344,7 +344,8 @@ func TestHop(t *testing.T) {
 	})
 }
 
-// A request makes at most one hop: the member serves it even if its own chain would forward it.
+// A request is forwarded between agents at most once. The receiving agent serves it locally, even
+// if its own balancing chain would pick another member.
 func TestOneHopOnly(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -377,7 +378,7 @@ func TestHopHeadersDependOnMemberKind(t *testing.T) {
 				w.Header().Set("Backhand-Proof", "v1")
 				w.Header().Set("Backhand-Refused", "origin")
 				w.Header().Set("Trailer", "Backhand-Sum, X-Sum")
-				w.WriteHeader(503) // not a refusal, since none of these is an agent
+				w.WriteHeader(503) // an ordinary response, since only agents can refuse requests
 				echo(w, r)
 				w.Header().Set("Backhand-Sum", "1")
 				w.Header().Set("X-Sum", "2")
@@ -510,7 +511,8 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		h := l.agent("front", frontAddr, site("old"))
 		slow := make(chan reply, 1)
 		go func() { slow <- l.get("/gate") }()
-		// With a late body, the member is chosen after the reload, but still by the old site.
+		// This request's body arrives after the reload, and so its member is chosen after the
+		// reload too. The old configuration must still apply.
 		c := l.conn(clientAddr, frontAddr)
 		write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\na")
 		synctest.Wait()

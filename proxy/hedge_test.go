@@ -62,7 +62,8 @@ func (m *pacedMember) as(name string) http.HandlerFunc {
 	}
 }
 
-// pacedFarm starts a front and n members, m0 and so on.
+// pacedFarm starts a front and n members named m0, m1 and so on. The members have agents if nodes
+// is true, and are static servers otherwise.
 func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	members := make([]pacedMember, n)
 	l.addNode("front", frontAddr).Interval = time.Hour // heartbeats never expire
@@ -112,15 +113,16 @@ func (l *lab) steady(n int, every time.Duration, target string) (all []*Outcome,
 	return all, hedges
 }
 
-// hedgedSite is toWeb with hedging enabled.
+// hedgedSite returns a site that sends all requests to the farm web, with hedging enabled.
 func (l *lab) hedgedSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
-// earn sends enough fast requests to earn the budget for n hedges.
+// earn sends enough fast requests to build up the budget for n hedged requests.
 func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond, "/") }
 
-// Uses the default chain and 200 GETs per second that take 20 ms each.
+// Hedging must hide one slow member among eleven. The test uses the default balancing chain and
+// sends 200 GETs per second, which normally take 20 ms each.
 func TestOneMemberOfElevenLags(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -155,7 +157,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 					reached := int(members[0].asked.Load())
 					t.Logf("%d reached the slow member", reached)
 					switch {
-					case reached > len(all)/100 && tc.takes != 10*usualTime, reached > len(all)/25: // enough to warm up
+					case reached > len(all)/100 && tc.takes != 10*usualTime, reached > len(all)/25: // a few requests reach it before it is known to be slow
 						t.Error("the slow member keeps receiving requests")
 					case off && hedges > 0, hedges > len(all)/hedging.Cost:
 						t.Error("too many hedges")
@@ -276,7 +278,7 @@ func TestWhichRequestsAreHedged(t *testing.T) {
 			}
 			m := l.pacedFarm(2, false, s)
 			l.earn(1)
-			l.send(request(strings.Fields(tc.request)[0], "/")) // the method has a history too
+			l.send(request(strings.Fields(tc.request)[0], "/")) // records a normal latency for this method too
 			m[0].is(5*time.Second, 200)
 			m[1].is(5*time.Second, 200)
 			r := l.send(strings.Replace(tc.request, "STAY", stay, 1))
@@ -314,7 +316,7 @@ func TestSlowPageDoesNotMarkMemberSlow(t *testing.T) {
 func TestIdleMemberIsNotMistakenForStalled(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
-		// A long poll: slow when first seen, and sometimes fast afterwards.
+		// Simulate long polls: the first request is slow, and some later ones are fast.
 		for _, path := range []string{"/takes/3s", "/takes/1ms", "/takes/2ms", "/takes/4s"} {
 			l.earn(1)
 			_, hedges := l.steady(1, 0, path)
@@ -329,7 +331,7 @@ func TestPathTimeIsNotLearnedFromWinningCopy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		m := l.pacedFarm(2, false, l.hedgedSite("order m0 m1"))
 		l.earn(5)
-		m[0].is(400*time.Millisecond, 200) // m1 finds the result in a cache
+		m[0].is(400*time.Millisecond, 200) // m1 stays fast, as if m0 had filled a shared cache
 		if _, hedges := l.steady(5, time.Second, "/"); hedges != 1 {
 			t.Errorf("%d hedges, want only the first request to be hedged", hedges)
 		}

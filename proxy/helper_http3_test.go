@@ -106,7 +106,8 @@ type http3Lab struct {
 	nextPort  uint16
 }
 
-// inHTTP3 runs a test with a front whose only member is its own origin. edit may be nil.
+// inHTTP3 runs f with an HTTP/3 front whose only member is its local origin. If edit is not nil, it
+// is called to change the site configuration.
 func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Site), f func(t *testing.T, l *http3Lab)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
@@ -184,7 +185,8 @@ func (l *http3Lab) request(method, target string, body io.Reader) *http.Request 
 	return req
 }
 
-// lastOutcome returns the front's last outcome, once the packets on their way have arrived.
+// lastOutcome waits for packets in transit to arrive, and returns the Outcome of the front's last
+// request.
 func (l *http3Lab) lastOutcome() *Outcome {
 	time.Sleep(100 * time.Millisecond)
 	return l.outcome()

@@ -13,7 +13,7 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// mode is a stage of the key rollout.
+// mode is a stage in the rollout of signing keys to a cluster.
 type mode int
 
 const (
@@ -22,8 +22,8 @@ const (
 	enforce                 // signs; rejects unsigned messages
 )
 
-// keyed is a Proof that computes HMAC-SHA256 over the whole claim with one key. It ignores
-// heartbeats, so its signatures never expire.
+// keyed is a Proof that signs all fields of a Claim with HMAC-SHA256 and a single key. Unlike real
+// signatures, which are tied to heartbeats, these never expire.
 type keyed struct {
 	mode   mode
 	states sync.Pool // of *macState
@@ -92,7 +92,8 @@ func (k *keyed) Check(line string, c *Claim) error {
 
 func (k *keyed) proofOf(c Claim) string { return string(k.sign(nil, &c)) }
 
-// keyedNow is a keyed whose signatures always count as newer than the last received heartbeat.
+// keyedNow is like keyed, but always reports a signature as fresh, that is, newer than the sender's
+// last known heartbeat.
 type keyedNow struct{ *keyed }
 
 func (k keyedNow) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }

@@ -23,8 +23,8 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// memNet is an in-memory network. An address without a listener refuses connections, and a dark
-// address lets them time out.
+// memNet is an in-memory network. A dial is refused if the address has no listener, and times out
+// if the address is marked as dark.
 type memNet struct {
 	mu        sync.Mutex
 	listeners map[string]*memListener
@@ -107,7 +107,7 @@ type memConn struct {
 func (c *memConn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
 func (c *memConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
 
-// lab is a cluster on a memNet, inside a synctest bubble.
+// lab is a test cluster on an in-memory network, inside a synctest bubble.
 type lab struct {
 	t       *testing.T
 	net     *memNet
@@ -117,7 +117,7 @@ type lab struct {
 	phys    []node.Physical
 	farms   []node.FarmInfo
 	mu      sync.Mutex
-	done    []*Outcome          // of the front
+	done    []*Outcome          // outcomes of the front's requests
 	last    map[string]*Outcome // the last one of each agent, by name
 	handler map[string]*Handler // by name
 	proofs  map[string]Proof    // by agent name; agents without an entry have no keys
@@ -132,7 +132,7 @@ func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
 	})
 }
 
-// testRegistry returns a registry with deterministic steps.
+// testRegistry returns a registry of deterministic balancing steps for tests.
 func testRegistry() *candidacy.Registry {
 	spec := func(name string, run func(words []string) candidacy.Func) candidacy.Spec {
 		return candidacy.Spec{Name: name, Make: func(a *candidacy.Args) candidacy.Step {
@@ -189,7 +189,7 @@ func testRegistry() *candidacy.Registry {
 				return in
 			}
 		}),
-		spec("limit", func(words []string) candidacy.Func { // the load limit, and how many members may refuse
+		spec("limit", func(words []string) candidacy.Func { // arguments: the load limit, and how many members may refuse
 			var limit float64
 			var hops int
 			_, _ = fmt.Sscan(strings.Join(words, " "), &limit, &hops)
@@ -233,7 +233,8 @@ func (l *lab) routes(list ...Route) *Routes {
 	return rs
 }
 
-// toWeb returns a site with one route that sends all requests to the farm web with this chain.
+// toWeb returns a site with one route, which sends all requests to the farm web and balances them
+// with the given steps.
 func (l *lab) toWeb(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
@@ -261,8 +262,8 @@ func (l *lab) addPhysical(farm, name, rawURL string) {
 	l.phys = append(l.phys, node.Physical{Farm: farm, Name: name, URL: mustURL(rawURL)})
 }
 
-// farm returns a FarmInfo with fallbacks for the off and down states. Each is a farm name, a URL or
-// empty.
+// farm returns a FarmInfo with the given state. The parameters off and down are the fallbacks for a
+// disabled and for an unhealthy farm. Each is a farm name, a URL or empty.
 func farm(name string, is node.Standing, off, down string) node.FarmInfo {
 	return node.FarmInfo{Name: name, Standing: is, Forwards: forwards(off, down)}
 }
@@ -277,8 +278,8 @@ func forwards(off, down string) node.Forwards {
 	return node.Forwards{Off: to(off), Down: to(down)}
 }
 
-// see sets the farms and the states of static servers that the named agent sees. Unlisted servers
-// are healthy.
+// see sets the named agent's view of the cluster: its farms, and the states of its static servers.
+// Servers that are not listed are healthy.
 func (l *lab) see(name string, farms []node.FarmInfo, standing map[string]node.Standing) {
 	l.farms = farms
 	l.phys = slices.Clone(l.phys)
@@ -298,7 +299,7 @@ func mustURL(s string) *url.URL {
 	return u
 }
 
-// snapshot is the cluster as the node of that name sees it.
+// snapshot returns the cluster state as the named node sees it.
 func (l *lab) snapshot(self string) *node.Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -322,7 +323,7 @@ func (l *lab) liveOf(farm, name string) *node.Live {
 	return nil
 }
 
-// agent makes a Handler for the node of that name, and serves it at the address.
+// agent creates a Handler for the named node and serves it at addr.
 func (l *lab) agent(name, addr string, s *Site) *Handler {
 	snap := l.snapshot(name)
 	h := New(Config{
@@ -347,7 +348,7 @@ func (l *lab) agent(name, addr string, s *Site) *Handler {
 	return h
 }
 
-// listen serves clients at the address as h does.
+// listen starts a server for h at addr.
 func (l *lab) listen(addr string, h *Handler, cfg ServerConfig) *Server {
 	srv, ln := h.NewServer(cfg), l.net.listen(addr)
 	var wg sync.WaitGroup
@@ -372,7 +373,7 @@ func (l *lab) serve(addr string, h http.Handler) *http.Server {
 	return srv
 }
 
-// origin is an Origin at the address, with a meter.
+// origin returns an Origin for the farm at addr, with a load meter.
 func origin(farm, addr string) *Origin {
 	return &Origin{Farm: farm, URL: mustURL("http://" + addr), Meter: node.NewMeter(4, time.Now())}
 }
@@ -396,7 +397,7 @@ func (l *lab) outcomes() int {
 	return len(l.done)
 }
 
-// conn is a client's connection to the address.
+// conn opens a client connection between the two given addresses.
 func (l *lab) conn(from, to string) net.Conn {
 	l.t.Helper()
 	c, err := l.net.dial(l.t.Context(), netip.MustParseAddr(from), to)

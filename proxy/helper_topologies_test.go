@@ -16,7 +16,8 @@ import (
 	"backhand/proxy"
 )
 
-// ways lists the topologies between a client and a web server, over real sockets.
+// ways maps a name to a function that starts one or two agents in front of a web server, over real
+// sockets.
 var ways = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
 	"one agent":  oneAgent,
 	"two agents": twoAgents,
@@ -96,7 +97,7 @@ func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig
 // testTLS returns a server TLS configuration and a client configuration that trusts it.
 func testTLS(t *testing.T) (server, client *tls.Config) {
 	t.Helper()
-	s := httptest.NewTLSServer(nil) // for its certificate, which is for example.com, too
+	s := httptest.NewTLSServer(nil) // only for its certificate, which also covers example.com
 	defer s.Close()
 	roots := s.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
 	return &tls.Config{Certificates: s.TLS.Certificates}, &tls.Config{RootCAs: roots, ServerName: "example.com"}

@@ -22,7 +22,8 @@ const (
 	heldOrigin = "10.0.0.2:8000"
 )
 
-// holdFarm is a front with hold and a sole member, whose server at heldOrigin is not started.
+// holdFarm is a front whose route uses the hold setting, and a farm with one member. The member's
+// web server at heldOrigin is initially stopped.
 type holdFarm struct {
 	*lab
 	front *Handler
@@ -30,8 +31,8 @@ type holdFarm struct {
 	snap  atomic.Pointer[node.Snapshot]
 }
 
-// newHoldFarm starts the agents. kind is one of memberKinds, "self" for a front that is the member,
-// or "default" for one whose route names no farm.
+// newHoldFarm starts the agents of a holdFarm. The parameter kind is one of memberKinds, "self" if
+// the front itself is the member, or "default" if in addition the route names no farm.
 func newHoldFarm(l *lab, kind string) *holdFarm {
 	f := &holdFarm{lab: l, site: new(Site)}
 	route := Route{Farm: "web", Chain: l.chain("shuffle"), Rules: Rules{Hold: holdTime}}
@@ -72,7 +73,7 @@ func (f *holdFarm) setDraining(draining bool) {
 	f.publish()
 }
 
-// start sends a request in the background, and returns when it has made all possible progress.
+// start sends a request in the background, and returns once the request has finished or is blocked.
 func (f *holdFarm) start(request string) <-chan reply {
 	done := make(chan reply, 1)
 	go func() { done <- f.send(request) }()
@@ -130,7 +131,8 @@ func TestHoldCoversRestart(t *testing.T) {
 	}
 }
 
-// Socket buffers accept more than the replay buffer holds before an agent's refusal arrives.
+// An upload must be held and sent again even if the member's agent refuses it late. By then, socket
+// buffers may have accepted more of the body than the normal replay buffer holds.
 func TestHoldCoversUploadThatIsRefusedLate(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "agent")

@@ -84,7 +84,8 @@ func added(lines string) func(string) string {
 	return func(head string) string { return strings.TrimSuffix(head, "\r\n") + lines + "\r\n\r\n" }
 }
 
-// proofRow is a test case in which a front sends a request to www1 and, if that fails, to www2.
+// proofRow is a test case for signatures between agents. The front sends a request to www1 and, if
+// that fails, to www2.
 type proofRow struct {
 	what                string
 	front, www1         Proof
@@ -105,7 +106,7 @@ type proofResult struct {
 	unproved int
 }
 
-// Common results.
+// Expected results that several test cases share.
 var (
 	taken      = proofResult{200, "www1", true, "", 0, 0}
 	unheard    = proofResult{200, "www1", false, "", 0, 1}
@@ -252,8 +253,8 @@ func (row *proofRow) run(t *testing.T) {
 	})
 }
 
-// threeKeyed starts a front, the agent www1 behind a man in the middle, and the agent www2. Their
-// origins send forged agent headers.
+// threeKeyed starts three agents: a front, www1 and www2. Traffic to www1 passes through the man in
+// the middle w. The origins add forged Backhand headers to their responses.
 func threeKeyed(l *lab, down bool, w *onTheWay) (front *Handler) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
@@ -331,7 +332,8 @@ func TestProofsBelongToOneRequest(t *testing.T) {
 	}
 }
 
-// A front without recent heartbeats is trusted only if its signature is fresh.
+// If an agent has had no recent heartbeat from a front, it trusts the front's request only if the
+// signature is fresh.
 func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 	key := newKeyed("secret", permissive)
 	for _, tc := range []struct {
@@ -359,7 +361,7 @@ func TestHopFromFrontWithoutRecentBeats(t *testing.T) {
 	}
 }
 
-// An agent also signs HTTP/2 responses, but only for hop requests.
+// An agent signs HTTP/2 responses too, but only responses to requests from other agents.
 func TestProofOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		key := newKeyed("secret", enforce)
@@ -370,7 +372,7 @@ func TestProofOverHTTP2(t *testing.T) {
 		for _, tc := range []struct {
 			what, from, hop, proof string
 			status                 int
-			answer                 *Claim // the claim that the response must sign
+			answer                 *Claim // the data that the response's signature must cover
 		}{
 			{"a front", "10.0.0.1", hopLine, key.proofOf(said), 200, &Claim{Load: []byte("n=1 c=4 mu=0")}},
 			{"a front with an invalid signature", "10.0.0.1", hopLine, "v1 x", 421, &Claim{Refused: []byte("hop")}},
@@ -407,7 +409,7 @@ func TestUnsignedResponsesAreLogged(t *testing.T) {
 		front.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 		for _, step := range []struct {
 			after    time.Duration
-			warnings int // so far
+			warnings int // total number of warnings logged so far
 		}{{0, 0}, {1900 * time.Millisecond, 0}, {200 * time.Millisecond, 1}, {59 * time.Second, 1}, {2 * time.Second, 2}} {
 			time.Sleep(step.after)
 			l.get("/")
@@ -418,12 +420,12 @@ func TestUnsignedResponsesAreLogged(t *testing.T) {
 	})
 }
 
-// A node that has just started knows no peers yet. Only one that keeps rejecting hops causes a
-// warning.
+// The front logs a warning only if a node keeps rejecting its requests. Brief rejections are
+// normal, because a node that has just started knows no peers yet.
 func TestRejectedHopsAreLogged(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
-		l.addNode("young", "10.0.0.2:80", "web") // beats every second
+		l.addNode("young", "10.0.0.2:80", "web") // sends a heartbeat every second
 		l.addNode("ok", "10.0.0.3:80", "web")
 		believes := false
 		l.serve("10.0.0.2:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -440,7 +442,7 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 			what     string
 			after    time.Duration
 			believes bool
-			warnings int // so far
+			warnings int // total number of warnings logged so far
 		}{
 			{"the first time", 0, false, 0},
 			{"again at once", 0, false, 0},
@@ -465,7 +467,9 @@ func TestRejectedHopsAreLogged(t *testing.T) {
 	})
 }
 
-// A signature expires if packet loss or a paused member delays the hop for ten beats.
+// If a member's agent rejects a request after a long delay, the front must still try another
+// member. This happens when packet loss or a paused member delays the request until its signature
+// expires.
 func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -486,7 +490,8 @@ func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 	})
 }
 
-// fuzzed creates exchanges for an agent with keys that has sent a request to www1.
+// fuzzed is the fixture of the signature fuzz tests. It creates exchanges for an agent that has
+// signing keys and has sent a request to www1.
 type fuzzed struct {
 	key   *keyed
 	h     *Handler
@@ -531,7 +536,8 @@ func one(values [][]byte) []byte {
 	return values[0]
 }
 
-// A hop is trusted only with exactly one signature that matches its hop header, limit and request.
+// FuzzHopProof checks that a request from another agent is trusted only if it has exactly one
+// signature, and that signature covers the request, its hop header and its load limit.
 func FuzzHopProof(f *testing.F) {
 	z := newFuzzed()
 	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
@@ -576,8 +582,8 @@ func FuzzHopProof(f *testing.F) {
 	})
 }
 
-// A load report or refusal is trusted only with exactly one signature that matches both and the
-// request.
+// FuzzResponseProof checks that a response's load report and refusal are trusted only if it has
+// exactly one signature, and that signature covers the report, the refusal and the request.
 func FuzzResponseProof(f *testing.F) {
 	z := newFuzzed()
 	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)

@@ -18,7 +18,8 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// originOf responds according to the path, and adds a load header that only agents may send.
+// originOf is a web server whose response depends on the request path. It adds a forged load
+// header, which only agents may send.
 func originOf(_ int, c net.Conn, r *bufio.Reader) {
 	for {
 		req, err := http.ReadRequest(r)
@@ -156,7 +157,8 @@ func TestUntrustedLoadsAreIgnored(t *testing.T) {
 	})
 }
 
-// Older fronts have no health signal, so a failing member reports its errors to them as load.
+// Older fronts do not track member health. A failing member's agent therefore adds its errors to
+// the load that it reports to them, but not to the load that it reports to current fronts.
 func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		_, member := twoAgents(l)
@@ -198,8 +200,8 @@ func TestLoadOverHTTP2(t *testing.T) {
 	})
 }
 
-// The local origin's load is recorded from its responses like any member's, including responses to
-// hops.
+// An agent records the load of its local origin after each response, as it does for other members.
+// This includes responses to requests from other agents.
 func TestLocalLoadIsRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -221,8 +223,8 @@ func TestLocalLoadIsRecorded(t *testing.T) {
 	})
 }
 
-// A request is in flight on both sides until its last response byte is forwarded, however slow the
-// client.
+// A request counts as in flight at both the front and the member's agent until the last byte of its
+// response is forwarded, however slowly the client reads.
 func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		front, member := twoAgents(l)
@@ -260,9 +262,9 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 	})
 }
 
-// threeAgents has the nodes www1, www2 and www3, which serve web, and the node other, which sends
-// them hops. Each origin reports its name and any Backhand headers, and blocks requests for /hold
-// until released.
+// threeAgents is a cluster in which www1, www2 and www3 serve the farm web, and a node named
+// "other" forwards requests to them. Each origin responds with its name and any Backhand headers
+// that it received. Requests for /hold block until the test releases them.
 type threeAgents struct {
 	*lab
 	front   *Handler
@@ -318,7 +320,7 @@ func hopFrom(name string) string {
 	return "Backhand-Hop: " + string(hop.Info{Sender: idOf(name), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 }
 
-// busy puts n requests in flight on node i, as hops from another node.
+// busy puts n requests in flight on node i. They appear to be forwarded by another node.
 func (a *threeAgents) busy(i, n int) {
 	for range n {
 		c := a.conn("10.0.0.9", fmt.Sprintf("10.0.0.%d:80", 1+i))
@@ -329,8 +331,8 @@ func (a *threeAgents) busy(i, n int) {
 	synctest.Wait()
 }
 
-// A node whose load exceeds the limit refuses the request, and another node serves it. The last
-// candidate is sent no limit.
+// A node whose load exceeds the limit in a request refuses that request, and another node serves
+// it. The request to the last candidate carries no limit.
 func TestLoadLimit(t *testing.T) {
 	get, big := request("GET", "/"), strings.Repeat("x", 100<<10)
 	post := func(body string) string {

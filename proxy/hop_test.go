@@ -259,7 +259,8 @@ func (l *lab) overHop(url string) {
 }
 
 func TestAgentHeadersDoNotCountAgainstLimits(t *testing.T) {
-	// Each function pads a message that has one header to the limit plus beyond.
+	// Each function pads a message that has one header until it reaches a limit: the number of
+	// headers, or their size. The parameter beyond is the amount by which to exceed the limit.
 	for name, fill := range map[string]func(head string, beyond int) string{
 		"fields": func(head string, beyond int) string {
 			return head + strings.Repeat("A: b\n", h1.DefaultFields-1+beyond) + "\n"

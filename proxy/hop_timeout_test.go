@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// To a member's agent, a front that empties its buffers slowly looks like a client that has stopped
-// reading. Here the member's timeout is shorter instead, which needs no large buffers.
+// Only the front may time out a slow client. The member's agent must not, although to it a front
+// that reads slowly looks like a stalled client. The test gives the member's agent a short timeout,
+// so that it needs no large buffers.
 func TestOnlyTheFrontTimesOutASlowReader(t *testing.T) {
 	const size = 8 << 20
 	for pause, complete := range map[time.Duration]bool{30 * time.Second: true, 2 * time.Minute: false} {

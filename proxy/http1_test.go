@@ -43,7 +43,8 @@ func TestBodyUsesLargerBufferThanHeaders(t *testing.T) {
 	}
 }
 
-// A request with malformed headers produces one outcome, with the valid parts of its request line.
+// A request with malformed headers is recorded as exactly one Outcome, which contains the valid
+// parts of its request line.
 func TestOutcomesOfMalformedRequests(t *testing.T) {
 	for _, tc := range []struct {
 		what, sent             string

@@ -13,7 +13,8 @@ import (
 	"backhand/proxy"
 )
 
-// Open gRPC streams keep exchanging large messages while further calls wait for their memory.
+// When the HTTP/2 memory budget is exhausted, open gRPC streams must keep exchanging large messages
+// while new calls wait for memory.
 func TestGRPCWithExhaustedBudget(t *testing.T) {
 	t.Parallel()
 	_, at := startGRPC(t)

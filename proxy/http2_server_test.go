@@ -29,7 +29,7 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// h2 returns an h2c client for the stand.
+// h2 returns a client that connects to the test server with unencrypted HTTP/2.
 func (st *stand) h2() *http.Transport {
 	tr := &http.Transport{
 		Protocols: onlyH2C,
@@ -42,18 +42,18 @@ func (st *stand) h2() *http.Transport {
 	return tr
 }
 
-// asExchange makes f handle HTTP/2 requests in place of the exchange.
+// asExchange makes the server pass HTTP/2 requests to f instead of proxying them.
 func (st *stand) asExchange(f func(f downstream, req *h1.Request)) {
 	st.s.serveStream = func(x *exchange, fr downstream, _ *connInfo) { f(fr, &x.req) }
 }
 
-// asPage makes h serve everything under /status/.
+// asPage installs h as the handler for all paths under /status/.
 func (st *stand) asPage(h http.HandlerFunc) {
 	st.site.Status = h
 	st.h.SetSite(&st.site)
 }
 
-// response returns a member's response with these header lines.
+// response builds a parsed member response from the given status line and header lines.
 func response(lines ...string) *h1.Response {
 	var res h1.Response
 	text := strings.Join(lines, "\r\n") + "\r\n\r\n"
@@ -412,8 +412,8 @@ func TestContinuationFlood(t *testing.T) {
 	})
 }
 
-// Frame types, flags and an error code from RFC 9113, and the header block of GET / for example.com
-// without the dynamic table.
+// HTTP/2 frame types, flags and an error code from RFC 9113. The constant getHeaders is an encoded
+// GET / for example.com that does not use HPACK's dynamic table.
 const (
 	headersFrame, rstFrame, goAwayFrame, continuationFrame = 1, 3, 7, 9
 

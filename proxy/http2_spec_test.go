@@ -53,8 +53,8 @@ func TestHTTP2Spec(t *testing.T) {
 		_, _ = io.WriteString(w, "hello")
 	})
 	front := oneAgent(t, serverAt(t, server), proxy.ServerConfig{})
-	// Header cases use a separate front, because requests of other cases may reach the member late
-	// and be counted.
+	// Test cases about headers use a separate front and member. They count the requests that reach
+	// the member, and late requests from other cases would distort that count.
 	frontOfHeads := oneAgent(t, serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		heads.Add(1)
 		server(w, r)
@@ -78,7 +78,8 @@ func TestHTTP2Spec(t *testing.T) {
 	}
 }
 
-// aboutHeads matches the sections on request headers, whose errors must never reach the member.
+// aboutHeads matches the RFC sections on request headers. A request that violates one of these must
+// never reach the member.
 var aboutHeads = regexp.MustCompile(`^(4\.3|8\.2|8\.3|8\.5)`)
 
 func dialSpec(t *testing.T, front string) *specConn {
@@ -94,9 +95,9 @@ func dialSpec(t *testing.T, front string) *specConn {
 	return c
 }
 
-// outcome reads frames until it knows the result: "GOAWAY CODE", "RST CODE", the status of a
-// complete response, "alive" for the reply to probe, "closed", or "HTTP/1.1" for an HTTP/1.1
-// response.
+// outcome reads frames until the server's reaction is known, and returns it as one of: "GOAWAY
+// CODE", "RST CODE", the status of a complete response, "alive" (the server acknowledged the PING
+// sent by probe), "closed", or "HTTP/1.1" (the server responded in HTTP/1.1).
 func (c *specConn) outcome() string {
 	status := ""
 	for {
@@ -185,7 +186,7 @@ func literals(fields ...string) string {
 	return b.String()
 }
 
-// specGet returns the headers of a valid GET, followed by more.
+// specGet returns the headers of a valid GET, followed by the given additional headers.
 func specGet(more ...string) []string {
 	return append([]string{":method", "GET", ":scheme", "http", ":path", "/", ":authority", "example.com"}, more...)
 }
@@ -199,8 +200,8 @@ func specWait() []string {
 	return []string{":method", "GET", ":scheme", "http", ":path", "/wait", ":authority", "example.com"}
 }
 
-// h2spec is a third-party conformance suite. It is listed in contrib/tools and may have to be
-// downloaded.
+// TestH2spec runs h2spec, a third-party HTTP/2 conformance suite. The tool is listed in
+// contrib/tools and may have to be downloaded.
 func TestH2spec(t *testing.T) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		t.Skip("h2spec may have to be downloaded and built: set BACKHAND_TEST=all")
@@ -238,7 +239,7 @@ func h2spec(t *testing.T, args ...string) (failed []string, said string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", append([]string{"tool", "-modfile=contrib/tools/go.mod", "h2spec"}, args...)...)
 	cmd.Dir = ".."
-	out, err := cmd.CombinedOutput() // an error if one case fails
+	out, err := cmd.CombinedOutput() // h2spec exits with an error if any case fails
 	summary := regexp.MustCompile(`\d+ tests, \d+ passed.*`).FindString(string(out))
 	if summary == "" {
 		t.Fatalf("h2spec: %v\n%s", err, out)

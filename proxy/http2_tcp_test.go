@@ -22,16 +22,16 @@ import (
 	"backhand/proxy"
 )
 
-// summing answers with the query and the hash of the body, and with the trailer X-Sum if there is
-// one.
+// summing responds with the request's query and the hash of its body. If the request has an X-Sum
+// trailer, the response includes that too.
 func summing(w http.ResponseWriter, r *http.Request) {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, r.Body)
 	fmt.Fprintf(w, "%s %x%s", r.URL.RawQuery, sum.Sum(nil), r.Trailer.Get("X-Sum"))
 }
 
-// The member reads nothing of the upload until half of the small requests, which have bodies too,
-// are answered.
+// A stalled upload must not block other requests on the same HTTP/2 connection. The member starts
+// to read the upload only after half of the small POSTs have been answered.
 func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	begun, goOn := make(chan struct{}), make(chan struct{})
 	serverTLS, clientTLS := testTLS(t)
@@ -186,8 +186,9 @@ func TestConnAuthFallsBackToHTTP1(t *testing.T) {
 	}
 }
 
-// pythonClient uploads with trailers on three streams, with small windows and no dynamic table. Its
-// library rejects any unexpected frame.
+// pythonClient is a script that uploads bodies with trailers on three streams, using small
+// flow-control windows and no HPACK dynamic table. Python's h2 library rejects any unexpected
+// frame.
 const pythonClient = `
 import hashlib, socket, sys, h2.connection, h2.events
 host, port = sys.argv[1].split(":")

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Requests over HTTP/2 through the whole: package h2, the front, the exchange, a member.
+// End-to-end tests of HTTP/2 requests, from the client through the front to a member.
 
 const ownAddr = "127.0.0.1:8080"
 
@@ -31,7 +31,7 @@ func inHTTP2(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab,
 	})
 }
 
-// transport is a client of the server at that address.
+// transport returns a client that connects to the server at addr with the given protocols.
 func (l *lab) transport(addr string, protocols *http.Protocols) *http.Transport {
 	tr := &http.Transport{Protocols: protocols, DisableCompression: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return l.net.dial(ctx, netip.MustParseAddr(clientAddr), addr)
@@ -40,7 +40,8 @@ func (l *lab) transport(addr string, protocols *http.Protocols) *http.Transport 
 	return tr
 }
 
-// fetch sends a request and reads the response. What went wrong is the body.
+// fetch sends a request and returns the response and its body. On failure, it returns the error
+// text in place of the body.
 func fetch(tr http.RoundTripper, req *http.Request) (*http.Response, string) {
 	res, err := tr.RoundTrip(req)
 	if err != nil {
@@ -94,7 +95,8 @@ func TestHTTP2BodiesPassUnchanged(t *testing.T) {
 	})
 }
 
-// A streaming call, as those of gRPC are: both sides speak in turn, and the member ends with trailers.
+// Bidirectional streaming must work as gRPC needs it: the client and the member send in turn, and
+// the member ends with trailers.
 func TestHTTP2Stream(t *testing.T) {
 	member := func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)

@@ -81,7 +81,8 @@ func TestHTTP3ConnectionLimits(t *testing.T) {
 	})
 }
 
-// Clients that never see a reply, as with forged addresses, must not use up the handshakes.
+// Clients with forged addresses never complete their QUIC handshake. They must not use up the limit
+// on concurrent handshakes.
 func TestHTTP3ValidatesAddressesUnderLoad(t *testing.T) {
 	inHTTP3(t, echo, nil, func(t *testing.T, l *http3Lab) {
 		l.clientTLS.CurvePreferences = []tls.CurveID{tls.X25519}
@@ -240,7 +241,8 @@ func TestHTTP3SharesTLSSettings(t *testing.T) {
 	})
 }
 
-// A request that crosses GOAWAY is served, and a response survives lost packets at its end.
+// During a graceful shutdown, a request that was sent before the client saw GOAWAY is served. Its
+// response arrives even if the last packets are lost and must be retransmitted.
 func TestHTTP3GracefulShutdown(t *testing.T) {
 	member := func(w http.ResponseWriter, _ *http.Request) {
 		time.Sleep(5 * time.Second)

@@ -50,7 +50,8 @@ func TestHTTP3EndToEnd(t *testing.T) {
 	})
 }
 
-// The end of the stream arrives after the headers, so the request might have had a body.
+// An HTTP/3 GET must reach the member without a body, even if the client ends the stream some time
+// after sending the headers.
 func TestHTTP3GetHasNoBody(t *testing.T) {
 	member := func(w http.ResponseWriter, r *http.Request) {
 		if r.TransferEncoding != nil || r.Header["Content-Length"] != nil {
@@ -89,7 +90,7 @@ func TestHTTP3BodiesPassUnchanged(t *testing.T) {
 	})
 }
 
-// Both sides send in turn, as in gRPC, with pauses that exceed QUIC's idle timeout.
+// A bidirectional stream, as in gRPC, must survive pauses that are longer than QUIC's idle timeout.
 func TestHTTP3DuplexStream(t *testing.T) {
 	member := func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
@@ -208,7 +209,8 @@ func TestHTTP3ClientDisconnect(t *testing.T) {
 	}
 }
 
-// A member must never take a short body for a whole one, or get bytes beyond the announced length.
+// If a request body does not match its Content-Length, the member must neither see a short body as
+// complete nor receive bytes beyond the declared length.
 func TestHTTP3BodyLengthMismatch(t *testing.T) {
 	var complete atomic.Int64
 	member := func(_ http.ResponseWriter, r *http.Request) {
@@ -235,7 +237,8 @@ func TestHTTP3BodyLengthMismatch(t *testing.T) {
 }
 
 func TestHTTP3InvalidRequests(t *testing.T) {
-	// One byte stands for this field, which has 56.
+	// QPACK encodes this 56-byte header as a single byte, so the request expands greatly when
+	// decoded.
 	bomb := slices.Repeat([]string{"strict-transport-security", "max-age=31536000; includesubdomains"}, 2000)
 	post := http3Request("POST", "/")
 	inHTTP3(t, echo, nil, func(t *testing.T, l *http3Lab) {
@@ -362,7 +365,7 @@ func TestHTTP3WebSocket(t *testing.T) {
 		if got, err := io.ReadAll(str); string(got) != "\x81\x02hi" || err != nil {
 			t.Errorf("read %q, %v", got, err)
 		}
-		time.Sleep(2 * time.Second) // the client never ends its half
+		time.Sleep(2 * time.Second) // the client never closes its side of the stream
 		if o := l.outcome(); o.Status != 101 {
 			t.Errorf("outcome: %+v", o)
 		}

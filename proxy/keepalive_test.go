@@ -16,8 +16,8 @@ func TestKeepAliveRaces(t *testing.T) {
 	for _, tc := range []struct {
 		name, method, header string
 		perConn              int           // requests that the server answers on a connection
-		idle                 time.Duration // its idle timeout
-		closing              time.Duration // for how long it ignores requests before it closes
+		idle                 time.Duration // the server's idle timeout
+		closing              time.Duration // how long the server ignores requests before it closes a connection
 		gap                  time.Duration // between requests
 		maxLost, maxDials    int
 	}{

@@ -60,7 +60,7 @@ func newOnLoopback(t *testing.T, s *Site, member func(net.Conn)) *onLoopback {
 	return o
 }
 
-// noneLeft waits until there are no more goroutines than before.
+// noneLeft waits until the number of goroutines has dropped to the given earlier count.
 func noneLeft(t *testing.T, before int) {
 	t.Helper()
 	for until := time.Now().Add(5 * time.Second); runtime.NumGoroutine() > before; runtime.Gosched() {
@@ -322,7 +322,8 @@ func inUse() int64 {
 	return int64(m.HeapAlloc + m.StackInuse)
 }
 
-// Failed requests return their buffers to the pool, or each would force a new allocation.
+// Failed requests must return their buffers to the pool. Otherwise each failure would cause a new
+// allocation.
 func TestBuffersAreReleased(t *testing.T) {
 	info, _ := debug.ReadBuildInfo()
 	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -371,7 +372,7 @@ func TestBuffersAreReleased(t *testing.T) {
 	}
 }
 
-// endsBadly fails in the way that the request path selects.
+// endsBadly returns a member that fails each request. The request path selects the kind of failure.
 func endsBadly(long string) func(net.Conn) {
 	scratch := sync.Pool{New: func() any { b := make([]byte, 128<<10); return &b }}
 	part := []byte(long)

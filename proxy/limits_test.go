@@ -25,13 +25,13 @@ func drip(c net.Conn, text string) {
 	}
 }
 
-// A client has exactly ClientHead from its first byte to send its headers.
+// The timeout for request headers is exactly Site.ClientHead, counted from the first byte.
 func TestSlowRequestHeaders(t *testing.T) {
 	long := "GET /" + strings.Repeat("x", 1000) + " HTTP/1.1\r\nHost: x\r\n\r\n"
 	for _, tc := range []struct {
 		what, first, slow string
 		answer            string
-		took              time.Duration // until the connection closes or announces it
+		took              time.Duration // until the server closes the connection or sends Connection: close
 	}{
 		{"nothing at all", "", "", "closed", 10 * time.Second},
 		{"a head", "", long, "408 close", 10 * time.Second},
@@ -222,8 +222,8 @@ func reads(r io.Reader) (n, times int, all []byte) {
 	}
 }
 
-// One-byte chunks are coalesced in both directions. Otherwise each would cost the proxy a system
-// call and a packet at no cost to an attacker.
+// The proxy merges one-byte chunks, in requests and in responses. Otherwise an attacker could
+// cheaply force a system call and a packet for every byte.
 func TestTinyChunksAreCoalesced(t *testing.T) {
 	const count = 200 << 10
 	tiny := strings.Repeat("1\r\nx\r\n", count) + "0\r\n\r\n"
@@ -297,8 +297,8 @@ func TestHTTP2ControlFrameFloods(t *testing.T) {
 	}
 }
 
-// A member that does not read a long request gets the full response timeout, however short the
-// client timeouts are.
+// A member that is slow to read a large request gets the full response timeout, even if the client
+// timeouts are much shorter.
 func TestMemberThatReadsNothingForAWhile(t *testing.T) {
 	for _, row := range []struct {
 		responseHead time.Duration

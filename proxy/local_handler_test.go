@@ -46,7 +46,7 @@ func TestShutdownDoesNotWaitForLocalHandlers(t *testing.T) {
 			inStand(t, ServerConfig{}, func(t *testing.T, st *stand) {
 				st.asPage(func(w http.ResponseWriter, r *http.Request) {
 					_ = http.NewResponseController(w).Flush()
-					<-r.Context().Done() // as the live page does
+					<-r.Context().Done() // blocks like the live status page
 				})
 				tr := st.h2()
 				tr.Protocols = proto

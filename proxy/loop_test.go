@@ -12,14 +12,15 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// loopEntry returns a node's entry in CDN-Loop for a request to the farm web.
+// loopEntry returns the CDN-Loop entry that the named node adds to a request for the farm web.
 func loopEntry(name string) string {
 	return fmt.Sprintf("%s; pass=%s", headers.Pseudonym(idOf(name)), headers.NewPass("", "web"))
 }
 
 const innerAddr = "10.0.0.1:81" // the second listener of the front
 
-// returningProxy sends each request to the address and path that next returns, and counts them.
+// returningProxy returns a third-party proxy that forwards each request to the address and path
+// that next returns. It counts the requests in rounds.
 func (l *lab) returningProxy(rounds *atomic.Int32, next func(r *http.Request) (addr, path string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if rounds.Add(1) > 3*headers.MaxPasses {
@@ -29,7 +30,7 @@ func (l *lab) returningProxy(rounds *atomic.Int32, next func(r *http.Request) (a
 		addr, path := next(r)
 		fields := []string{"Connection: close"}
 		for name, values := range r.Header {
-			fields = append(fields, name+": "+values[0]) // as some proxies do, it drops further lines
+			fields = append(fields, name+": "+values[0]) // drops repeated header lines, as some proxies do
 		}
 		got := l.sendTo(addr, "10.0.0.9", request("GET", path, fields...))
 		w.WriteHeader(got.StatusCode)

@@ -16,8 +16,8 @@ import (
 	"backhand/proxy/internal/failure"
 )
 
-// serveRaw starts an origin that sends response and closes the connection, or hangs if response is
-// "hang". It returns the number of requests received.
+// serveRaw starts an origin that writes the given response and closes the connection. If the
+// response is "hang", it hangs instead. The returned counter counts its requests.
 func (l *lab) serveRaw(addr, response string) *atomic.Int64 {
 	received := new(atomic.Int64)
 	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
@@ -142,7 +142,7 @@ func TestCrashBehindAgentIsAnAttempt(t *testing.T) {
 				l.agent(name, agentAt(i), &Site{Origins: []*Origin{origin("web", originAt(i))}})
 			}
 			route, want := Route{Farm: "web", Chain: l.chain()}, 3
-			if kind == "held" { // it waits for one restart
+			if kind == "held" { // the hold setting allows one more round of attempts
 				route.Hold, want = time.Minute, 6
 			}
 			l.agent("front", frontAddr, &Site{Routes: l.routes(route)})

@@ -62,7 +62,8 @@ func TestServerErrorBeginsNoStickySession(t *testing.T) {
 	}
 }
 
-// The overload queue can drop a request only after its client's departure is noticed.
+// If a client disconnects after a long wait, its request must end at once. Otherwise abandoned
+// requests would stay in the overload queue.
 func TestDisconnectAfterALongWaitIsNoticedAtOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()

@@ -42,7 +42,8 @@ func newSites(t *testing.T, names ...string) *sites {
 	return s
 }
 
-// write writes name.pem with certificate and key, for servers that want files.
+// write saves each certificate and its key as NAME.pem in dir, for servers that load them from
+// files.
 func (s *sites) write(t *testing.T, dir string) {
 	for name, c := range s.certs {
 		key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
@@ -182,7 +183,7 @@ func TestTLSVerificationFollowsConfig(t *testing.T) {
 	}
 }
 
-// A member with its own server name keeps it, whatever the request's host.
+// If a TLS server name is configured for a member, it is used whatever the request's host is.
 func TestTLSKeepsConfiguredServerName(t *testing.T) {
 	for _, row := range []struct {
 		addr, given, host string

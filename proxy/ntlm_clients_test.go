@@ -38,7 +38,8 @@ var ntlmChallenge = func() string {
 	return base64.StdEncoding.EncodeToString(b)
 }()
 
-// ntlmUser returns the name in a message of type 3, "" in any other.
+// ntlmUser returns the user name in an NTLM type 3 (authenticate) message, or "" for any other
+// message.
 func ntlmUser(message []byte) string {
 	le := binary.LittleEndian
 	if len(message) < 64 || le.Uint32(message[8:]) != 3 {
@@ -128,8 +129,8 @@ func TestCurlLogsInByNTLM(t *testing.T) {
 	}
 }
 
-// A browser fetches over several connections and authenticates on each. It falls back from HTTP/2
-// to HTTP/1.1.
+// Chromium must be able to log in with NTLM through the proxy. It falls back from HTTP/2 to
+// HTTP/1.1, opens several connections, and authenticates on each.
 func TestChromiumLogsInByNTLM(t *testing.T) {
 	hosts.Need(t, "chromium")
 	for _, scheme := range []string{"http", "https"} {
@@ -139,7 +140,7 @@ func TestChromiumLogsInByNTLM(t *testing.T) {
 				if w.Header().Get("X-User") != "alice" {
 					wrong.Add(1)
 				}
-				if r.URL.Path == "/in" { // a page whose URL has a password in it must not fetch anything
+				if r.URL.Path == "/in" { // redirects, because a page with a password in its URL cannot call fetch
 					http.Redirect(w, r, scheme+"://"+r.Host+"/", http.StatusFound)
 					return
 				}

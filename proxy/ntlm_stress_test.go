@@ -57,7 +57,7 @@ func (g *guest) run(ctx context.Context) {
 	}
 }
 
-// answer reads a response, and returns the challenge in it, if there is one.
+// answer reads a response and returns its NTLM challenge, if any.
 func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 	res, err := http.ReadResponse(in, nil)
 	if err != nil {
@@ -76,7 +76,8 @@ func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 	return strings.TrimPrefix(strings.TrimPrefix(last(res.Header["Www-Authenticate"]), "NTLM"), " "), nil
 }
 
-// With fewer connections than clients, pinned connections are constantly reclaimed.
+// No client may ever be served as another user. There are fewer member connections than clients, so
+// connections are constantly taken away from the clients that logged in on them.
 func TestConnAuthStress(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

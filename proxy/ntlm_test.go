@@ -18,9 +18,10 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// logsInAt is a web server with connection-based authentication, like NTLM. The second of three
-// requests gets a challenge, and the third must answer it on the same connection, which then
-// belongs to that user. Responses name the user, the server and the connection number.
+// logsInAt returns a web server with connection-based authentication, like NTLM. A login takes
+// three requests. The response to the second contains a challenge, which the third must answer on
+// the same connection. The connection then belongs to that user. Each response names the user, the
+// server and the connection number.
 func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
 	return func(n int, c net.Conn, r *bufio.Reader) {
 		user, challenge := "", ""
@@ -87,7 +88,8 @@ func last(list []string) string {
 	return list[len(list)-1]
 }
 
-// answering returns the header that answers the challenge in a result of ask.
+// answering returns the Authorization header with which user answers a challenge. The parameter
+// asked is the result of caller.ask that contains the challenge.
 func answering(asked, user string) string {
 	return "Authorization: NTLM " + user + "+" + asked[strings.LastIndexByte(asked, ' ')+1:]
 }
@@ -124,8 +126,8 @@ func (l *lab) withLogins(change ...func(*Site)) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// A login applies to the client's connection, whatever the chain selects later, and to no other
-// client.
+// After a login, a client's requests use the authenticated member connection, even if the balancing
+// chain would pick another member. No other client may use that connection.
 func TestConnAuthPinsTheConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := l.withLogins()
@@ -178,7 +180,8 @@ func TestConnAuthAppliesToAllRequests(t *testing.T) {
 	})
 }
 
-// On a hop, the member agent identifies each client by the connection that the front pins for it.
+// With two agents, the front dedicates a connection to each logged-in client. The member's agent
+// uses that connection to tell the clients apart.
 func TestConnAuthOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -211,11 +214,11 @@ func TestConnAuthOverAHop(t *testing.T) {
 	})
 }
 
-// siteBehind is where the web server behind an agent listens.
+// siteBehind returns the address of the web server behind the agent at the given address.
 func siteBehind(agent string) string { return strings.Replace(agent, ":80", ":8080", 1) }
 
-// A proxy in front of us may carry several clients over one connection, whether it is trusted or
-// not.
+// Another proxy may send the requests of several clients over one connection. They must not share a
+// login, whether that proxy is trusted or not.
 func TestConnAuthOfSeveralClientsOnOneConnection(t *testing.T) {
 	for _, trusted := range [][]netip.Prefix{nil, {netip.MustParsePrefix(clientAddr + "/32")}} {
 		loginsOfSeveral(t, trusted)
@@ -239,7 +242,8 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 	})
 }
 
-// A client that sends unsolicited credentials gets a dedicated connection but does not keep it.
+// A request with NTLM credentials that the member did not ask for gets a dedicated member
+// connection, but the client does not keep that connection.
 func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -254,7 +258,8 @@ func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	})
 }
 
-// With Persistent-Auth, IIS says whether a login that completed in one step persists.
+// A login that completes in one request keeps its connection only if the response has
+// "Persistent-Auth: true", as IIS sends it.
 func TestPersistentAuth(t *testing.T) {
 	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -311,8 +316,8 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 	})
 }
 
-// Pinned connections do not starve other clients: the longest-idle one is closed, and its client
-// must log in again.
+// Connections reserved for logged-in clients must not starve other clients. The one that has been
+// idle longest is closed, and its client must log in again.
 func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
@@ -333,7 +338,8 @@ func TestPinnedConnectionsYield(t *testing.T) {
 	})
 }
 
-// A connection in the middle of a handshake is protected for a limited time, even if others wait.
+// A connection in the middle of a login is not taken away for a limited time, even if other
+// requests are waiting for a connection.
 func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
@@ -367,7 +373,7 @@ func TestConnAuthFollowsItsMember(t *testing.T) {
 	for _, tc := range []struct {
 		what     string
 		farms    []node.FarmInfo
-		standing node.Standing // of p
+		standing node.Standing // state of the member p
 		want     string
 	}{
 		{"healthy", nil, node.Standing{}, "alice at p1"},
@@ -388,8 +394,8 @@ func TestConnAuthFollowsItsMember(t *testing.T) {
 	}
 }
 
-// Logins persist however the member was reached: by fallback farm, fallback URL, cookie or without
-// a route.
+// A login persists however the member was selected: through a fallback farm, a fallback URL or a
+// routing cookie, or without any route.
 func TestConnAuthInAllTopologies(t *testing.T) {
 	off := node.Standing{Off: true}
 	for _, tc := range []struct {
@@ -520,7 +526,7 @@ func TestPinnedConnectionIsNotShared(t *testing.T) {
 	for _, tc := range []struct {
 		what            string
 		request, answer string // headers
-		conns           int    // for this request and another client's
+		conns           int    // connections needed for this request plus one from another client
 	}{
 		{"the client logs in", "Authorization: NTLM TlRM\r\n", "", 2},
 		{"the client logs in with a hop-by-hop header", "Connection: authorization\r\nauthorization: negotiate YII=\r\n", "", 2},

@@ -18,8 +18,8 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// ticketGuard is an access rule that the proxy does not know. It uses everything that a filter
-// with an external service needs.
+// ticketGuard is an access rule that exists only in this test. It uses every part of the filter
+// interface that a rule backed by an external service needs.
 type ticketGuard struct{ ended chan error }
 
 func (ticketGuard) Explain(e *filter.Explanation) { e.Add("required") }
@@ -59,7 +59,8 @@ func (h ticketHolder) EditResponse(_ *filter.Request, res *filter.Response) {
 	headers.Add(res.Head, "Set-Cookie", "ticket="+string(h))
 }
 
-// addTicketRule adds a row to the table for the test. It gives routes named "tickets" the guard.
+// addTicketRule adds a ticketGuard to the table of rule kinds until the test ends. The guard
+// applies to routes named "tickets".
 func addTicketRule(t *testing.T) ticketGuard {
 	guard, before := ticketGuard{make(chan error, 1)}, ruleKinds
 	t.Cleanup(func() { ruleKinds = before })
@@ -143,7 +144,8 @@ func TestNewRuleIsExplainedAndAudited(t *testing.T) {
 	})
 }
 
-// A setting without a row would be accepted and then ignored.
+// Every rule setting must have an entry in ruleKinds. A setting without one would be accepted and
+// then ignored.
 func TestEveryRuleSettingHasAKind(t *testing.T) {
 	var responses ResponseRules
 	rules := Rules{}

@@ -104,7 +104,8 @@ func TestRateByUser(t *testing.T) {
 		})
 		rules.ForwardAuth = l.forwardAuth()
 		l.withHop(l.ruledSite(Route{Farm: "web", Rules: rules}), echo)
-		// want sends ten concurrent requests, and checks how many get the status instead of 429.
+		// want sends ten concurrent requests. It checks that n of them get the given status, and
+		// that the others get 429.
 		want := func(n, status int, client string, header func(i int) string) {
 			t.Helper()
 			var wg sync.WaitGroup
@@ -133,7 +134,7 @@ func TestRateByUser(t *testing.T) {
 	})
 }
 
-// directPeers delivers notes at once.
+// directPeers delivers rate limit messages between agents without any delay.
 type directPeers []*Handler
 
 func (directPeers) SendingKey() uint8   { return 1 }

@@ -36,7 +36,7 @@ const (
 // realLab is the lab host for these tests.
 type realLab struct {
 	*lab.Host
-	page, upload string // files
+	page, upload string // file paths
 	pageText     string
 }
 
@@ -60,7 +60,8 @@ func newRealLab(t *testing.T) *realLab {
 	return r
 }
 
-// origins start web servers that serve the page at /page.txt and report body_bytes at /whoami.php.
+// origins lists functions that each start a web server. The server has a test page at /page.txt,
+// and reports the size of a request body at /whoami.php.
 var origins = []struct {
 	name  string
 	start func(t *testing.T, r *realLab, addr netip.AddrPort) *url.URL
@@ -88,7 +89,7 @@ func mustParse(t *testing.T, s string) *url.URL {
 	return u
 }
 
-// startGo runs a web server of net/http's.
+// startGo runs a net/http web server.
 func startGo(t *testing.T, r *realLab, addr netip.AddrPort, scheme string) *url.URL {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -114,7 +115,7 @@ func startGo(t *testing.T, r *realLab, addr netip.AddrPort, scheme string) *url.
 	return &url.URL{Scheme: scheme, Host: addr.String()}
 }
 
-// front runs a front before the origin, and returns its address.
+// front starts a front that forwards to origin, and returns its address.
 func (r *realLab) front(t *testing.T, origin *url.URL) string {
 	t.Helper()
 	ln, err := r.Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -164,8 +165,8 @@ func TestRealClientsAndServers(t *testing.T) {
 	}
 }
 
-// testCurl tests downloads and uploads with curl. A hasty origin responds before reading the body
-// and reports its Content-Length.
+// testCurl tests downloads and uploads with curl. The parameter hasty is true for an origin that
+// responds without reading the request body, and reports the body's Content-Length instead.
 func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 	at := "http://" + front
 	curl := func(stdin io.Reader, args ...string) string {
@@ -175,7 +176,7 @@ func testCurl(t *testing.T, r *realLab, front, version string, hasty bool) {
 	if got := curl(nil, at+"/page.txt"); sha256.Sum256([]byte(got)) != sha256.Sum256([]byte(r.pageText)) {
 		t.Errorf("GET: got %d bytes that differ from the page", len(got))
 	}
-	if version != "--http2-prior-knowledge" { // curl 7.88.1 breaks such a connection when it uses it again, with any server
+	if version != "--http2-prior-knowledge" { // curl 7.88.1 cannot reuse such a connection with any server
 		got := curl(nil, at+"/page.txt", at+"/whoami.php", at+"/page.txt")
 		if !strings.HasPrefix(got, r.pageText+"label: ") || !strings.HasSuffix(got, "\n"+r.pageText) {
 			t.Errorf("one after the other: %d bytes", len(got))
@@ -229,7 +230,7 @@ func testNghttp(t *testing.T, r *realLab, front string) {
 	}
 }
 
-// testH2load sends many requests, by both versions.
+// testH2load sends many requests with h2load, over HTTP/2 and over HTTP/1.1.
 func testH2load(t *testing.T, r *realLab, front string) {
 	for _, args := range [][]string{{"-m", "4"}, {"--h1"}} {
 		args = append(args, "-n", "400", "-c", "4", "http://"+front+"/whoami.php")

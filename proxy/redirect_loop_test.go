@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// throughAgents runs a test with the web server behind the front, and behind a second agent. site
-// returns the front's configuration, which must route to the farm "web".
+// throughAgents runs test in two topologies: with the web server directly behind the front, and
+// with a second agent between them. The function site returns the front's configuration, which must
+// route to the farm "web".
 func throughAgents(t *testing.T, site func(*lab) *Site, server http.HandlerFunc, test func(*testing.T, *lab)) {
 	for _, way := range []string{"one agent", "two agents"} {
 		t.Run(way, func(t *testing.T) {
@@ -30,7 +31,7 @@ func throughAgents(t *testing.T, site func(*lab) *Site, server http.HandlerFunc,
 	}
 }
 
-// behindTLS is a front whose clients count as using HTTPS.
+// behindTLS returns a site that treats all requests as if they had arrived over HTTPS.
 func behindTLS(l *lab) *Site {
 	s := l.toWeb()
 	s.Listeners = []Listener{{BehindTLS: true}}
@@ -41,7 +42,8 @@ func redirectToHTTPS(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "https://"+r.Host+r.RequestURI, http.StatusMovedPermanently)
 }
 
-// repeat sends a request 12 times from each of several clients, and lets the streak age.
+// repeat sends the request 12 times from each client. It then waits, because a series of redirects
+// is reported as a loop only after some time.
 func (l *lab) repeat(clients int, request string) {
 	for i := range 12 * clients {
 		l.sendTo(frontAddr, fmt.Sprint("192.0.2.", 1+i%clients), request)
@@ -49,7 +51,8 @@ func (l *lab) repeat(clients int, request string) {
 	time.Sleep(6 * time.Second)
 }
 
-// wantLoop checks that every agent reports a loop for the site, or none if site is "".
+// wantLoop checks that every agent reports a redirect loop for the given site. If site is "", no
+// agent may report one.
 func (l *lab) wantLoop(site string) {
 	l.t.Helper()
 	synctest.Wait()
@@ -104,8 +107,8 @@ func TestRedirectLoopOfARoute(t *testing.T) {
 }
 
 func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
-	// redirectIf redirects some requests to https, with extra response headers, and serves the
-	// rest.
+	// redirectIf returns a handler that redirects to https, with the given extra headers, if when
+	// returns true. It serves other requests normally.
 	redirectIf := func(when func(*http.Request) bool, header ...string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			if when(r) {

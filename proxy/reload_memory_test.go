@@ -14,10 +14,11 @@ import (
 	"weak"
 )
 
-// longRequests are the ways in which a client can outlast a reload. See holdRequest.
+// longRequests lists the kinds of client activity that can last across a reload. See holdRequest.
 var longRequests = []string{"idle", "websocket", "stream", "poll", "upload"}
 
-// holdRequest is a web server that leaves each request open, at the stage that its path names.
+// holdRequest is a handler that never finishes a request. The request path selects the stage at
+// which it blocks.
 func holdRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case strings.HasSuffix(r.URL.Path, "idle"):
@@ -55,10 +56,11 @@ func (l *lab) startLongRequest(dir, kind string, http2 bool) {
 		go func() { _, _ = sender.Write(make([]byte, 100_000)) }()
 	}
 	go func() { _, _ = tr.RoundTrip(req) }()
-	time.Sleep(20 * time.Millisecond) // in total less than the beats that a member may miss
+	time.Sleep(20 * time.Millisecond) // short, so that the members' heartbeats do not expire
 }
 
-// newLargeSite returns a site, and a function that lists its large parts that are still in memory.
+// newLargeSite returns a site with large data structures, and a function that lists which of them
+// have not yet been garbage collected.
 func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 	var denied, allowed []netip.Prefix
 	for i := range 200 {
@@ -128,7 +130,8 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 	})
 }
 
-// An exchange that only reads an HTTP/2 preface or a malformed request has the whole site.
+// An exchange that is returned to the pool must not keep the site configuration in memory. It still
+// refers to the whole site if it read only an HTTP/2 preface or a malformed request.
 func TestReleasedExchangeHoldsNoSite(t *testing.T) {
 	x := explaining(t).newExchange()
 	if x.release(); x.site != nil {

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// refuses is a node that refuses every request at once, without reading the body.
+// refuses simulates an agent that refuses every request at once, without reading the body.
 func refuses(w http.ResponseWriter, _ *http.Request) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	w.Header().Set("Backhand-Refused", "busy")
@@ -23,7 +23,8 @@ func refuses(w http.ResponseWriter, _ *http.Request) {
 
 const pausingPost = "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n3\r\nabc\r\n"
 
-// A refusal is handled even while the client pauses in its body.
+// If a member's agent refuses a request, the front reacts even while the client has paused in the
+// middle of the request body.
 func TestRefusalWhileTheClientPauses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i, name := range []string{"one", "two", "three"} {
@@ -51,7 +52,8 @@ func TestRefusalWhileTheClientPauses(t *testing.T) {
 	})
 }
 
-// A client that pauses in its body still gets a response that does not depend on the body.
+// If a member responds without reading the request body, the client gets the response even while it
+// has paused its upload.
 func TestResponseWhileTheClientPauses(t *testing.T) {
 	for _, tc := range []struct {
 		what   string
@@ -96,7 +98,8 @@ func TestResponseWhileTheClientPauses(t *testing.T) {
 	}
 }
 
-// A refusal counts even if its body never arrives.
+// The front acts on the headers of an agent's refusal, even if the body of that response never
+// arrives.
 func TestRefusalWithoutItsBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("mute", "10.0.0.2:80", "web")
@@ -169,8 +172,8 @@ func TestSilentClients(t *testing.T) {
 	}
 }
 
-// A slow but active client is served, as are a long-running request and the next one on its
-// connection.
+// Client timeouts must not affect a client that sends slowly but steadily, a request that runs for
+// a long time, or the next request on the same connection.
 func TestSlowClientsAreServed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -283,8 +286,8 @@ func TestTunnelsMayIdleForLong(t *testing.T) {
 	})
 }
 
-// The node's liveness is checked while an idempotent request is still uploading. The race detector
-// verifies that this is safe.
+// The front checks a node's liveness while it is still uploading an idempotent request to that
+// node. With -race, this test checks that the two do not race.
 func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(echo))
@@ -302,7 +305,8 @@ func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	})
 }
 
-// halfClosing returns connections that have CloseWrite, like TCP. The peer is not notified.
+// halfClosing is a listener whose connections have a CloseWrite method, like TCP connections. The
+// method does not notify the peer.
 type halfClosing struct{ net.Listener }
 
 func (l halfClosing) Accept() (net.Conn, error) {
@@ -314,8 +318,8 @@ type halfClosable struct{ net.Conn }
 
 func (halfClosable) CloseWrite() error { return nil }
 
-// An unwanted body has one overall deadline, whether it is drained to reuse the connection or only
-// to let the client read the response.
+// The proxy discards a request body that it does not need, either to reuse the connection or to let
+// the client read the response. In both cases, one deadline limits the total time.
 func TestUnwantedBody(t *testing.T) {
 	for _, tc := range []struct {
 		what  string

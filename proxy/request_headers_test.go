@@ -78,7 +78,7 @@ func TestBodiesHaveALength(t *testing.T) {
 				{"a DELETE without a body", "DELETE / HTTP/1.1\nHost: a\n\n", `[] []  map[]`},
 			} {
 				if member == "app2" && strings.Contains(tc.request, "X-Sum") {
-					continue // net/http shows only trailers that were announced in HTTP/2
+					continue // in HTTP/2, net/http exposes only trailers that were announced
 				}
 				if got := l.send(tc.request); got.body != tc.want {
 					t.Errorf("%s, at %s: %s, want %s", tc.what, member, got.body, tc.want)
@@ -88,7 +88,8 @@ func TestBodiesHaveALength(t *testing.T) {
 	})
 }
 
-// An HTTP/2 request without a body need not have a Content-Length, so the proxy adds one.
+// HTTP/2 clients may omit Content-Length from a request without a body. The proxy adds the header
+// for methods such as POST, where members expect it.
 func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 	see := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%q %v", r.Header["Content-Length"], r.TransferEncoding)
@@ -117,7 +118,8 @@ func TestHTTP2WithoutABodyHasALength(t *testing.T) {
 	})
 }
 
-// A chain sees the same headers in a Question as in a real request.
+// Balancing steps must see the same headers when Explain simulates a request as when the request is
+// real.
 func TestQuestionHeaders(t *testing.T) {
 	q := Question{Target: "/a?b=3", Header: http.Header{
 		"Cookie": {"a=1", "a=2", "a=\n"}, "X-User": {"7"}, "no token": {"x"},
@@ -154,7 +156,8 @@ func TestMaxForwards(t *testing.T) {
 	})
 }
 
-// Header-only fields are dropped from trailers in both directions, announced or not.
+// Fields that are forbidden in trailers are dropped from the trailers of requests and responses,
+// even if the Trailer header announced them.
 func TestForbiddenTrailersAreDropped(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -275,8 +278,8 @@ func TestSignedExpectReachesOrigin(t *testing.T) {
 	})
 }
 
-// By default an origin receives only the Via entries of other proxies, and those of agents only if
-// configured. The front may be an older release that always adds itself.
+// An origin receives the Via entries of third-party proxies, but those of agents only if the via
+// setting is on. This must also hold if the front is an older version that always adds its entry.
 func TestViaOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

@@ -15,7 +15,7 @@ import (
 
 var generatedID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// withoutRequestID returns the body of a built-in error without its last line.
+// withoutRequestID removes the final "Request ID" line from the body of a built-in error page.
 func withoutRequestID(body string) string {
 	text, _, _ := strings.Cut(body, "Request ID: ")
 	return text
@@ -147,7 +147,8 @@ func TestRequestIDIsKeptOnlyFromTrustedProxy(t *testing.T) {
 		if l.sendTo(frontAddr, proxyAddr, request("OPTIONS", "*", "Backhand-Id: x", "X-Request-Id: abc-1")); l.idAt("front") != "" {
 			t.Errorf("an ID was determined needlessly: %q", l.idAt("front"))
 		}
-		// A released front sends no ID, and an untrusted hop cannot set one.
+		// A front of an older version sends no request ID. A request that falsely claims to come
+		// from an agent cannot set the ID.
 		hop := fmt.Sprintf("Backhand-Hop: v1 %v web %s http", idOf("front"), clientAddr)
 		for from, header := range map[string]string{"10.0.0.1": "X-Other: 1", clientAddr: "Backhand-Id: abc-1"} {
 			r := l.sendTo(agentAt(0), from, request("GET", "/", hop, header, "X-Request-Id: abc-1"))

@@ -11,7 +11,8 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// respondWithStatus responds with the status in the query, and with headers that a proxy changes.
+// respondWithStatus responds with the status code given in the query. It includes headers that a
+// proxy would modify.
 func respondWithStatus(w http.ResponseWriter, r *http.Request) {
 	c, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {

@@ -25,7 +25,7 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 	for _, tc := range []struct {
 		what, method string
 		answer       []string // header lines and the body
-		want         string   // in the format of summary
+		want         string   // expected output of the function summary
 	}{
 		{"an ordinary page", "GET", []string{
 			"HTTP/1.1 200 OK", "Server: x", "Link: </a>", "Link: </b>", "Set-Cookie: a=1", "Set-Cookie: b=2", "X-Empty:", "Age: 3", "ETag: \"1\"",
@@ -115,8 +115,8 @@ func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
 	return b.String()
 }
 
-// A response may take hours, so a request releases the large cluster snapshot once its member is
-// chosen.
+// A response may take hours, so a request must release its reference to the large cluster snapshot
+// once its member is chosen.
 func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 	for _, row := range []struct {
 		name    string

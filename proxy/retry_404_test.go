@@ -22,8 +22,9 @@ type versionFarm struct {
 
 var memberKinds = []string{"static", "agent", "announce"}
 
-// newVersionFarm starts a member for each word of spec, "VERSION:RESPONSE[:draining]". The version
-// "-" means no label. A response is a status, "refuses", "closes", or "big" for a 404 of 2 MiB.
+// newVersionFarm starts a member for each word in spec. A word has the form
+// VERSION:RESPONSE[:draining]. VERSION is the member's version label, or "-" for none. RESPONSE is
+// a status code, "refuses", "closes", or "big" for a 404 with a 2 MiB body.
 func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 	f, order := new(versionFarm), "order"
 	for i, word := range strings.Fields(spec) {

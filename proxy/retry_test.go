@@ -36,7 +36,8 @@ func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change
 	return l.agent("front", frontAddr, s)
 }
 
-// says reads each request completely and responds with this status and body.
+// says returns a member that reads each request completely and responds with the given status and
+// body.
 func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -70,8 +71,8 @@ func sized(method string, n int) string {
 func TestRetryOn(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
-		status        int // of p
-		other         int // of q
+		status        int // status that member p returns
+		other         int // status that member q returns
 		want          string
 		attempts      int
 	}{
@@ -104,7 +105,8 @@ func TestRetryOn(t *testing.T) {
 	}
 }
 
-// If no other member is available, the response passes with its body and is not a proxy error.
+// If a status is listed in retry_on but no other member is available, the client gets the member's
+// own response, not an error from the proxy.
 func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.twoPhysicals(says(503, "p is busy"), says(200, "q"), func(_ *Site, r *Route) {
@@ -134,7 +136,7 @@ func TestRetryBudget(t *testing.T) {
 				}
 			}
 			h := l.twoPhysicals(hangsUpLater, slow, nil)
-			l.liveOf("web", "p").Died(time.Now(), time.Now()) // so that the closed connections do not count as a new crash
+			l.liveOf("web", "p").Died(time.Now(), time.Now()) // marks p as crashed earlier, so that its closed connections are not taken for a new crash
 			time.Sleep(time.Second)
 			site := l.toWeb("order q")
 			both := l.toWeb("order p q")
@@ -231,7 +233,8 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 	}
 }
 
-// A member that closes every connection has not crashed, so its retries stay within the budget.
+// A member that routinely closes connections without responding must not be mistaken for one that
+// crashed. Retries of its requests stay subject to the retry budget.
 func TestMemberThatClosesEachConnection(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const waves, each = 9, 20
@@ -257,7 +260,7 @@ func TestMemberThatClosesEachConnection(t *testing.T) {
 	})
 }
 
-// hangsUpLater is hangsUp after a second.
+// hangsUpLater reads a request, waits for a second, and closes the connection without responding.
 func hangsUpLater(_ int, _ net.Conn, r *bufio.Reader) {
 	if _, err := http.ReadRequest(r); err == nil {
 		time.Sleep(time.Second)
@@ -332,7 +335,8 @@ func TestMemberThatNeverReads(t *testing.T) {
 	}
 }
 
-// A reused connection may close during a streamed body or right after it.
+// A member closes a reused connection while a large request body is being streamed to it, or just
+// afterwards. The client must get 502, and the request must not be sent again.
 func TestReusedConnectionEndsWhileABodyIsStreamed(t *testing.T) {
 	for _, method := range []string{"PUT", "POST"} {
 		for _, reads := range []int{0, 1, 70 << 10, 200 << 10} {
@@ -402,8 +406,8 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 	}
 }
 
-// When a node's host dies, all its requests are retried regardless of the budget, and it is marked
-// unreachable.
+// When a node's host dies, the node is marked unreachable, and all its requests are retried even if
+// that exceeds the retry budget.
 func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const nodeAddr = "10.0.0.2:80"
@@ -428,8 +432,8 @@ func TestAllRequestsOfADeadNodeAreRetried(t *testing.T) {
 	})
 }
 
-// The total timeout applies in every phase. It is a member failure only if that member used all the
-// time.
+// The total timeout applies in every phase of a request. It counts as a member's failure only if
+// that member alone used up all the time.
 func TestTotalTimeout(t *testing.T) {
 	const total = 10 * time.Second
 	drips := func(_ int, c net.Conn, r *bufio.Reader) {
@@ -451,7 +455,7 @@ func TestTotalTimeout(t *testing.T) {
 		body          int
 		status        int
 		reason        string
-		failed        uint64 // 1 if p alone used the time
+		failed        uint64 // 1 if member p alone used up the time
 	}{
 		{"while waiting for the response headers", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", swallows, 0, 504, "total", 1},
 		{"in the response's body", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", drips, 0, 200, "total", 0},
@@ -538,7 +542,8 @@ func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	}
 }
 
-// A busy server's TLS handshake may take as long as a response, if no other member is available.
+// If no other member is available, the TLS handshake with a busy server may take as long as the
+// response timeout.
 func TestTLSWithABusyServer(t *testing.T) {
 	for _, row := range []struct {
 		busy   time.Duration

@@ -121,7 +121,7 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 			for _, member := range []string{"app", "plain"} {
 				want := tc.want
 				if member == "plain" {
-					want = 200 // there is no prefix to escape from
+					want = 200 // without a path prefix, there is no directory to escape from
 				}
 				h.SetSite(l.toWeb("order " + member))
 				got := l.get(tc.target)

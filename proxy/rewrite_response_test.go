@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// A route that rewrites the path maps all URL headers of its responses. Other routes map only URLs
-// that point to the member's own address.
+// On a route that rewrites the request path, the URLs in all response headers are mapped back to
+// the public path. On other routes, only URLs that point to the member's own address are mapped.
 func TestResponseURLsAreRewritten(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -85,8 +85,9 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 	})
 }
 
-// Redirects are mapped by the agent next to the server, which knows both addresses. This works
-// without a route and with a rewriting route.
+// A redirect to the web server's own address is rewritten to the public address. The web server's
+// local agent does this, because it knows both. It must work both without a route and with a route
+// that rewrites the path.
 func TestRedirectsPointToTheProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")

@@ -15,7 +15,8 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// rewriting returns the compiled route for path and to.
+// rewriting returns a route table with one route, which rewrites the prefix given in path to the
+// prefix given in to.
 func rewriting(t testing.TB, path, to string) *Routes {
 	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: anyChain(t)}})
 	if err != nil {
@@ -106,7 +107,7 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 			w.Header().Set("Location", answer)
 			echo(w, r)
 		}))
-		// ProxyPass /reports/ http://farm_one/reports/
+		// The routes correspond to Apache's "ProxyPass /reports/ http://farm_one/reports/".
 		l.agent("front", frontAddr, &Site{Routes: l.routes(
 			Route{Path: "/reports/", To: "/reports/", Farm: "farm_one", Chain: l.chain()},
 		)})
@@ -130,8 +131,8 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 	})
 }
 
-// Static servers, the local origin and nodes all receive the rewritten path. On a hop it is signed
-// and is not rewritten again.
+// Static servers, the local origin and other nodes all receive the rewritten path. Between agents,
+// the signature covers the rewritten path, and the second agent does not rewrite it again.
 func TestRewritingForAllMembers(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
@@ -255,8 +256,8 @@ func TestClientIP(t *testing.T) {
 	})
 }
 
-// No request reaches a path outside To, whether the member reads it raw, normalized or with slashes
-// merged.
+// FuzzRewrite checks that a rewritten path never escapes the route's To prefix, whether the member
+// uses the path as is, normalizes it, or merges its slashes.
 func FuzzRewrite(f *testing.F) {
 	routes := map[string]*Routes{}
 	for _, path := range []string{"/", "/reports", "/a|b/caf\u00e9"} {
@@ -298,7 +299,8 @@ func FuzzRewrite(f *testing.F) {
 	})
 }
 
-// rewritePrefix returns the path that members of the route receive. ok is false if it is rejected.
+// rewritePrefix returns the path that a member receives if rt rewrites the path raw. It returns
+// false if the proxy rejects that path.
 func rewritePrefix(rt *route, raw string) (path []byte, ok bool) {
 	r := filter.Request{Head: &h1.Request{MaxForwards: -1}, Path: &urlpath.Path{Raw: raw}}
 	r.Rules = appendRules(nil, matchedRoutes{rt}, nil, 0)

@@ -12,7 +12,8 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// findLinear is the reference for Routes.find. It tests every route.
+// findLinear is a reference implementation of Routes.find that tests every route instead of using
+// the index.
 func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls matchedRoutes) {
 	s.path, s.pathNoParams, s.pathVariant = path, urlpath.WithoutParameters(path), w
 	hosts := []string{s.host}

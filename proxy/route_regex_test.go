@@ -89,7 +89,9 @@ func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
 	}
 }
 
-// An exception to a deny rule that never reaches the path on the member does not open that path.
+// /secret/ is denied, with some exceptions. A rewrite from /x/ may reach an excepted path only if
+// the exception itself forwards that path unchanged to the member. Exceptions that redirect or
+// rewrite do not open it.
 func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withHop(l.ruledSite(
@@ -111,7 +113,8 @@ func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 	})
 }
 
-// The rules of a rewriting route include those that it gets from routes without a farm.
+// /staff/r inherits an allow rule from /staff and rewrites to /reports. That rule must also protect
+// /reports if a request reaches it through another rewrite.
 func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withHop(l.ruledSite(

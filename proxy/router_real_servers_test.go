@@ -21,7 +21,8 @@ import (
 	"backhand/proxy"
 )
 
-// fenced lists the paths that both the routes and the web servers define.
+// fenced lists the path prefixes that are configured both as proxy routes and as locations in the
+// web servers.
 var fenced = []string{"/", "/app", "/intern", "/app/deep", "/~joe"}
 
 // readers are web servers that report in X-Place which location they matched.
@@ -61,9 +62,9 @@ var plainly = []string{
 	"/app/%E2%82%AC", "/app/deep/%252F", "/app/.well-known/x", "/app/index.php/news", "/app/<a>",
 }
 
-// A web server must never resolve a path to the location of a route other than the one that
-// matched. Ordinary paths must not be rejected to achieve this. Path parameters at the end of a
-// route's path are not tested: Java servlets strip them, but these servers do not.
+// Real web servers must resolve each forwarded path to the location of the route that the proxy
+// matched, and the proxy must not achieve this by rejecting ordinary paths. Paths such as /app;x
+// are not tested, because only Java servlet containers strip the parameter.
 func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 	h := lab.New(t, 1).Host(1)
 	explain := explainerOf(t, fenced)
@@ -112,8 +113,9 @@ func TestWebServersReadPathsAsRoutesDo(t *testing.T) {
 	}
 }
 
-// explainerOf returns a function that explains a path at a front with a route for each place. The
-// routes have different access rules, so the agent must not confuse them.
+// explainerOf returns a function that calls Explain for a path, on a front with one route for each
+// prefix in places. Each route has different access rules, so the front must reject paths that are
+// ambiguous between them.
 func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanation {
 	chain, errs := candidacy.Builtin().Parse(nil)
 	if errs != nil {

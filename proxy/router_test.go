@@ -195,7 +195,7 @@ var parts = []string{
 	"%2F", "%2f..", `\`, "%5c", "/%61pp", "/a%70p%2F", "/~joe", "/%7Ejoe", "/caf%c3%a9", "|", `"`, "[", "%25", "%3b", "%", "#", "\xe9",
 }
 
-// somePath returns a path of a few of them.
+// somePath returns a random path built from a few elements of parts.
 func somePath(r *rand.Rand) string {
 	s := "/"
 	if r.IntN(4) > 0 {
@@ -269,7 +269,8 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 	})
 }
 
-// Each path in the manual's table of URL normalization is routed as the table says.
+// The manual has a table of examples of URL normalization. Each path in it must be routed as the
+// table says.
 func TestSpellingsInTheManual(t *testing.T) {
 	text, err := os.ReadFile("../contrib/docs/routing.md")
 	if err != nil {
@@ -320,7 +321,7 @@ func TestSpellingsInTheManual(t *testing.T) {
 	})
 }
 
-// The status page receives its configured path prefix, however the client spelled it.
+// The status page handler sees its path prefix as configured, however the client encoded it.
 func TestStatusPageSeesItsOwnPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

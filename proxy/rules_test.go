@@ -26,7 +26,7 @@ func basic(name, password string) string {
 	return "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(name+":"+password))
 }
 
-// ruledSite has these routes, and a listener at port 80.
+// ruledSite returns a site with the given routes and a listener on port 80.
 func (l *lab) ruledSite(list ...Route) *Site {
 	for i := range list {
 		list[i].Chain = l.chain()
@@ -49,7 +49,7 @@ func (l *lab) withHop(s *Site, web http.HandlerFunc) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// secure sends a GET as a trusted proxy that received it over https.
+// secure sends a GET from a trusted proxy, with headers saying that the client used HTTPS.
 func (l *lab) secure(client, target string, fields ...string) reply {
 	return l.sendTo(frontAddr, tlsProxy, request("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
 }
@@ -257,7 +257,8 @@ func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	})
 }
 
-// noTermsProof signs everything except the route limits.
+// noTermsProof is a Proof that signs everything except the header in which the front sends a
+// route's limits to the member's agent.
 type noTermsProof struct{ Proof }
 
 func (p noTermsProof) Append(dst []byte, c *Claim) []byte {

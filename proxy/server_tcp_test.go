@@ -45,8 +45,8 @@ func overTCP(t *testing.T, cfg ServerConfig) (st *stand, addr string) {
 	return st, ln.Addr().String()
 }
 
-// sayHow makes HTTP/2 requests and local pages respond with their protocol, path, TLS state and
-// client.
+// sayHow makes the server respond to HTTP/2 requests and to requests for local pages with the
+// request's protocol, path, TLS state and client address.
 func (st *stand) sayHow() {
 	const how = "%s %s tls=%v from %s"
 	st.s.serveStream = func(x *exchange, f downstream, a *connInfo) {

@@ -23,8 +23,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// stand is a server on a memNet in a synctest bubble. It has no routes, so every HTTP/1 request
-// outside /status/ gets 404.
+// stand is a test server on an in-memory network in a synctest bubble. It has no routes, so every
+// HTTP/1 request outside /status/ gets 404.
 type stand struct {
 	t    *testing.T
 	net  *memNet
@@ -71,14 +71,14 @@ func (st *stand) stop() {
 	}
 }
 
-// client is a client's connection.
+// client is the client's end of a connection to the test server.
 type client struct {
 	net.Conn
 	t *testing.T
 	r *bufio.Reader
 }
 
-// dial connects from that address and sends something.
+// dial connects to the server from the given address and sends the given initial data.
 func (st *stand) dial(from, first string) *client {
 	st.t.Helper()
 	nc, err := st.net.dial(st.t.Context(), netip.MustParseAddr(from), frontAddr)
@@ -93,7 +93,7 @@ func (st *stand) dial(from, first string) *client {
 	return c
 }
 
-// send writes s, as far as the server reads it.
+// send writes s. It gives up if the server stops reading.
 func (c *client) send(s string) {
 	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
 	_, _ = io.WriteString(c.Conn, strings.ReplaceAll(s, "\n", "\r\n"))
@@ -372,7 +372,8 @@ func TestLeavingServerStillServes(t *testing.T) {
 	})
 }
 
-// poorListener fails Accept until its errors run out.
+// poorListener is a listener whose Accept fails with each error in errs before it accepts
+// connections.
 type poorListener struct {
 	net.Listener
 	mu   sync.Mutex

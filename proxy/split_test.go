@@ -15,8 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// splitLab is a load balancer with one split route. The farms a, b and c have one member each,
-// which has the farm's name.
+// splitLab is a load balancer with one route that splits traffic between farms. The farms a, b and
+// c each have one member, named after its farm.
 type splitLab struct {
 	*lab
 	front    *Handler
@@ -54,7 +54,8 @@ func (s *splitLab) explain(client netip.Addr) Explanation {
 	return s.front.Explain(Question{Host: "example.com", Target: "/", Client: client})
 }
 
-// sides returns the farm of each of 1,000 clients with consecutive addresses.
+// sides returns the farm that the split assigns to each of 1,000 clients with consecutive
+// addresses, and the number of clients per farm.
 func (s *splitLab) sides() (farms []string, counts map[string]int) {
 	counts = map[string]int{}
 	for client := netip.MustParseAddr("198.51.0.0"); len(farms) < 1000; client = client.Next() {
@@ -65,7 +66,8 @@ func (s *splitLab) sides() (farms []string, counts map[string]int) {
 	return farms, counts
 }
 
-// clientOf returns the header of a proxied client that the hash assigns to the farm.
+// clientOf returns a forwarding header with the address of a client that the split assigns to the
+// given farm.
 func (s *splitLab) clientOf(farm string) string {
 	farms, _ := s.sides()
 	i := slices.Index(farms, farm)
@@ -106,7 +108,8 @@ func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 	})
 }
 
-// Load balancers of different versions must agree, so the assignment must not change.
+// The assignment of clients to farms must never change, because load balancers of different
+// versions have to agree on it.
 func TestSplitAssignmentIsStable(t *testing.T) {
 	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
 		farms, _ := s.sides()
@@ -165,7 +168,8 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 				if s.wantFarm("a", "/", client); s.outcome().Attempts != 1 {
 					t.Errorf("the second request took %d attempts", s.outcome().Attempts)
 				}
-				// Only a configured fallback leads to a side with the share 0.
+				// A farm with a share of 0% gets requests only if another farm names it as its
+				// fallback.
 				s.setShares(Split{"b": 100})
 				if got := s.get("/", client); name == "farm off" && got.body != "c" || name != "farm off" && got.StatusCode < 500 {
 					t.Errorf("without another share: status %d from %q", got.StatusCode, got.body)

@@ -33,7 +33,7 @@ func stressBody(id uint64, n int) []byte {
 	return b[:n]
 }
 
-// stressSize is mostly small, and at times larger than any buffer.
+// stressSize returns a random body size. Most are small, but some exceed every buffer.
 func stressSize(r *rand.Rand) int {
 	return r.IntN([]int{1, 200, 5000, 5000, 5000, 70_000, 70_000, 300_000}[r.IntN(8)])
 }
@@ -49,7 +49,7 @@ func stressMember(c net.Conn, r *rand.Rand) {
 		}
 		id, _ := strconv.ParseUint(req.Header.Get("X-Id"), 10, 64)
 		how := r.IntN(20)
-		if how == 0 { // at once, with the request's body unread
+		if how == 0 { // responds at once, without reading the request body
 			_, _ = fmt.Fprintf(c, "HTTP/1.1 413 Content Too Large\r\nX-Id: %d\r\nContent-Length: 0\r\n\r\n", id)
 			return
 		}
@@ -78,7 +78,8 @@ func stressMember(c net.Conn, r *rand.Rand) {
 // stall pauses for a random, usually short time.
 func stall(r *rand.Rand) { time.Sleep(time.Duration(r.IntN(150)/(1+r.IntN(20))) * time.Millisecond) }
 
-// stressAnswer responds as selected by how, and reports whether the connection stays open.
+// stressAnswer writes a response, in a form that the parameter how selects. It reports whether the
+// connection stays open.
 func stressAnswer(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
 	body := stressBody(id, stressSize(r))
 	head := fmt.Sprintf("HTTP/1.1 %d Reason\r\nX-Id: %d\r\n", status, id)
@@ -93,7 +94,7 @@ func stressAnswer(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
 		_, _ = fmt.Fprintf(c, "%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s", head, len(body)+1, body)
 		return false
 	case 6:
-		_, _ = fmt.Fprintf(c, "%s\r\n%s", head, body) // it ends with the connection
+		_, _ = fmt.Fprintf(c, "%s\r\n%s", head, body) // closing the connection ends the body
 		return false
 	case 7:
 		_, _ = fmt.Fprintf(c, "%sContent-Length: 0\r\n\r\nHTTP/1.1 200 OK\r\nX-Id: 0\r\nContent-Length: 0\r\n\r\n", head)
@@ -116,7 +117,7 @@ func stressAnswer(c net.Conn, r *rand.Rand, how, status int, id uint64) bool {
 	return true
 }
 
-// stressClient sends requests over connections of HTTP/1 until the context ends.
+// stressClient sends requests over HTTP/1 connections until the context ends.
 type stressClient struct {
 	*testing.T
 	addr  string
@@ -143,7 +144,7 @@ func (k *stressClient) run(ctx context.Context) {
 	}
 }
 
-// request makes one request, and returns whether another one may follow.
+// request sends one request, and reports whether the connection can be reused.
 func (k *stressClient) request(c net.Conn, in *bufio.Reader) bool {
 	id := k.ids.Add(1)
 	method := []string{"GET", "POST", "PUT", "HEAD"}[k.r.IntN(4)]
@@ -170,7 +171,7 @@ func (k *stressClient) request(c net.Conn, in *bufio.Reader) bool {
 		return false
 	}
 	sent := make(chan error, 1)
-	go func() { // in pieces, while the response may come
+	go func() { // sends the body in pieces, concurrently with reading the response
 		var err error
 		for len(text) > 0 && err == nil {
 			n := min(len(text), 20_000)
@@ -223,7 +224,7 @@ func (k *stressClient) check(res *http.Response, method string, id uint64) bool 
 	return err == nil && !res.Close
 }
 
-// runHTTP2 does the same over connections of HTTP/2.
+// runHTTP2 sends random requests over HTTP/2 and checks their responses until ctx ends.
 func (k *stressClient) runHTTP2(ctx context.Context, tr *http.Transport) {
 	for ctx.Err() == nil {
 		id := k.ids.Add(1)
@@ -294,8 +295,8 @@ func stressLeft(t *testing.T, h *Handler) {
 			t.Errorf("got %d requests in flight at %s, want 0", n, m.Name)
 		}
 	}
-	// Drain waits for requests, but not for a client connection to close its pinned member
-	// connections.
+	// Drain waits for requests, but member connections that are reserved for a client may close a
+	// little later, so poll for them.
 	hosts.Eventually(t, 10*time.Second, func() error {
 		for _, st := range h.pools.Stats() {
 			if st.Open != 0 || st.Waiting != 0 {

@@ -21,12 +21,12 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// A request that exceeds response_head runs on only one host and gets a 504, whichever agent times
-// out first, unless retry_on lists 504.
+// A request that exceeds the response_head timeout gets a 504 and is not retried on another host,
+// unless retry_on lists 504. It does not matter which agent times out first.
 func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 	for _, row := range []struct {
 		name         string
-		front, nodes time.Duration // their response_head
+		front, nodes time.Duration // response_head timeouts of the front and of the members' agents
 		retryOn      []int
 		runs         int64
 		took         time.Duration
@@ -73,8 +73,9 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 	}
 }
 
-// After this host was paused (suspended or migrated), input may still be unread. A node that seems
-// silent is not given up, and a response that has arrived does not time out.
+// After the local host was paused (suspended or migrated), heartbeats and responses may be waiting
+// unread. The agent must not treat a node as dead, or time out a response that has arrived, because
+// of its own pause.
 func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -131,7 +132,8 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	}
 }
 
-// Streams: request and response bodies flow concurrently, and each may pause.
+// The tests below cover bidirectional streams, in which the request and response bodies flow
+// concurrently and either may pause.
 
 // inStreamLab runs a test for each combination of client protocol, one or two agents, and server
 // protocol. A client may pause for 10 s, and a response for 5 min.
@@ -188,7 +190,8 @@ func sayNow(w http.ResponseWriter, text string) {
 	_ = http.NewResponseController(w).Flush()
 }
 
-// pausing returns a body that pauses after each part. It ends after the last part or with ctx.
+// pausing returns a request body that pauses after each part. It ends after the last part, or when
+// ctx is done.
 func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
 	r, w := io.Pipe()
 	go func() {
@@ -290,7 +293,8 @@ func TestStreamsMayPause(t *testing.T) {
 	}
 }
 
-// Firefox sends TE: trailers with every HTTP/2 request, but still needs the length of a download.
+// A response must keep its Content-Length even if the request has "TE: trailers". Firefox sends
+// that header with every HTTP/2 request, and needs the length to show a download's progress.
 func TestLengthOfADownloadPasses(t *testing.T) {
 	const size = 100_000
 	member := func(w http.ResponseWriter, _ *http.Request) {

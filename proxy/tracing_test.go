@@ -67,7 +67,8 @@ func spanAttribute(s Span, key string) string {
 	return ""
 }
 
-// checkSpan compares the attributes of a span, and its "name" and "error", with "key=value" pairs.
+// checkSpan checks the attributes of s against "key=value" pairs. The special keys "name" and
+// "error" refer to the span's name and error.
 func checkSpan(t *testing.T, s Span, pairs ...string) {
 	t.Helper()
 	for _, pair := range pairs {
@@ -86,9 +87,10 @@ func traceparentOf(s Span) string { return fmt.Sprintf("00-%x-%x-01", s.TraceID,
 
 func receivedHeader(r reply, name string) string { return strings.Join(field(r.body, name), ",") }
 
-// TestTracingThroughAgents tries every combination of a front, a member's agent and a caller.
+// TestTracingThroughAgents tests every combination of tracing settings at the client, the front and
+// the member's agent.
 func TestTracingThroughAgents(t *testing.T) {
-	const off, direct = -1.0, -2.0 // in place of a ratio: no tracing; no agent
+	const off, direct = -1.0, -2.0 // special sampling ratios: tracing is off; the member has no agent
 	for _, frontRatio := range []float64{off, 0, 1} {
 		for _, memberRatio := range []float64{direct, off, 0, 1} {
 			for _, trusted := range []bool{false, true} {
@@ -166,7 +168,8 @@ func TestTracingThroughAgents(t *testing.T) {
 	}
 }
 
-// checkSpanChain checks that the spans lead from the caller to the application.
+// checkSpanChain checks that the spans form an unbroken chain of parents and children from the
+// client to the application.
 func checkSpanChain(t *testing.T, spans []Span, hasCaller bool, application tracecontext.Parent) {
 	t.Helper()
 	var parent tracecontext.Parent

@@ -17,7 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// upper is a member that switches to a protocol in which it answers every line in upper case.
+// upper returns a member that accepts an upgrade to the given protocol and then echoes every line
+// in upper case.
 func upper(protocol string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)
@@ -48,8 +49,8 @@ func readLine(t *testing.T, r *bufio.Reader, want string) {
 
 const webSocket = "GET /chat HTTP/1.1\r\nHost: x\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
-// A connection is upgraded through two agents, past a dead member; it outlives a reload, and Drain
-// waits for it.
+// An upgrade succeeds through two agents, even if the first member tried is dead. The upgraded
+// connection survives a reload, and Drain waits for it to close.
 func TestUpgrade(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -142,9 +143,9 @@ func TestDisallowedUpgrades(t *testing.T) {
 	}
 }
 
-// switching is a member that reads a whole request and fails the test if more data arrives before
-// it responds. It switches to the requested protocol, unless the path says to refuse, and then
-// echoes each line in upper case.
+// switching returns a member that accepts any upgrade, unless the path tells it to refuse, and then
+// echoes each line in upper case. It fails the test if data follows the request before it has
+// responded.
 func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -179,7 +180,7 @@ func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 	}
 }
 
-// inUpgradeLab runs a test with one agent, and with two, in front of such a member.
+// inUpgradeLab runs f twice: with one agent in front of the given member, and with two.
 func inUpgradeLab(t *testing.T, member func(int, net.Conn, *bufio.Reader), f func(t *testing.T, c net.Conn, r *bufio.Reader)) {
 	t.Helper()
 	protocols := []string{"websocket", "tcp", "tailscale-control-protocol", "spdy/3.1"}
@@ -208,7 +209,8 @@ func upgrade(method, path, protocol string, more ...string) string {
 	return fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s\r\n", method, path, protocol, strings.Join(more, ""))
 }
 
-// docker exec, kubectl exec and Tailscale upgrade with POST, with or without a body.
+// Upgrades must work with any method. For example, docker exec, kubectl exec and Tailscale upgrade
+// with POST, with or without a body.
 func TestUpgradesOfAnyMethod(t *testing.T) {
 	long := strings.Repeat("x", 200_000)
 	for _, tc := range []struct{ what, request, said string }{
@@ -239,8 +241,8 @@ func TestUpgradesOfAnyMethod(t *testing.T) {
 	}
 }
 
-// If a member declines an upgrade, its response is an ordinary one, and the following data is the
-// next request.
+// If a member declines an upgrade, its response is forwarded normally, and the client's further
+// data is parsed as the next request.
 func TestUpgradeThatIsRefused(t *testing.T) {
 	inUpgradeLab(t, switching(t), func(t *testing.T, c net.Conn, r *bufio.Reader) {
 		first := upgrade("POST", "/refused", "tcp", "Content-Length: 2\r\n") + "hi"

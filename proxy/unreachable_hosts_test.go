@@ -23,14 +23,14 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// remote is a front whose members run in separate network namespaces. The farm farmN has member N
-// and then the last host, which is always healthy.
+// remote is a front whose members run in separate network namespaces. Each farm farmN tries member
+// N first, and then a spare member that is always healthy.
 type remote struct {
 	lab   *hosts.Lab
 	front *httptest.Server
 }
 
-// newRemote has each member served by its handler.
+// newRemote starts a remote with one member for each handler, plus the spare member.
 func newRemote(t *testing.T, members ...http.HandlerFunc) *remote {
 	hosts.Need(t, "root", "ip", "nft")
 	r := &remote{lab: hosts.New(t, len(members)+2)}
@@ -95,7 +95,7 @@ func (r *remote) ask(method, farm string, body io.Reader) (answer string, took t
 	return fmt.Sprint(res.StatusCode, " ", string(b)), time.Since(begun)
 }
 
-// upgrade returns a tunnel that has echoed something.
+// upgrade opens an upgraded connection to the farm, checks that it echoes data, and returns it.
 func (r *remote) upgrade(t *testing.T, farm string) net.Conn {
 	c, err := net.Dial("tcp", strings.TrimPrefix(r.front.URL, "http://"))
 	if err != nil {
@@ -157,8 +157,9 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 	check("a server that reads nothing for 7 s", "POST", "farm1", body(), fmt.Sprint("200 ", upload), time.Minute)
 	check("the same, where one packet in ten is lost", "POST", "farm6", body(), fmt.Sprint("200 ", upload), time.Minute)
 	<-begun
-	// Drop packets only after connecting, since a slower dial would go to the other member. Drop
-	// exactly every tenth, since random loss could hit two probes in a row.
+	// Start dropping packets only after connecting, because a slow dial would make the front try
+	// the other member. Drop exactly every tenth packet, because random loss could hit two TCP
+	// probes in a row.
 	const tenth = "add table ip t; add chain ip t in { type filter hook input priority 0; }; add rule ip t in numgen inc mod 10 == 9 drop"
 	if out, err := r.lab.Host(7).Command(t.Context(), "nft", tenth).CombinedOutput(); err != nil {
 		t.Errorf("nft: %v: %s", err, out)
@@ -173,7 +174,7 @@ func TestUnreachableHostsAndBusyServers(t *testing.T) {
 		<-begun
 	}
 	c := r.upgrade(t, "farm7")
-	time.Sleep(2 * time.Second) // until the window is closed
+	time.Sleep(2 * time.Second) // until the member's TCP receive window has closed
 	for _, i := range []int{3, 4, 5, 6, 8} {
 		r.lab.Cut(i)
 	}

@@ -23,14 +23,14 @@ import (
 	"backhand/proxy"
 )
 
-// talker is one end of a WebSocket, of either library.
+// talker is one end of a WebSocket connection. It abstracts over the coder and gorilla libraries.
 type talker interface {
-	// say sends one message in that many fragments.
+	// say sends one message, split into the given number of fragments.
 	say(text bool, message []byte, fragments int) error
 	hear() (text bool, message []byte, err error)
-	// bye starts the closing handshake, or ends it.
+	// bye sends a close frame, which starts or completes the closing handshake.
 	bye(code int, reason string) error
-	// closed returns the peer's close code and reason from an error of hear.
+	// closed extracts the peer's close code and reason from an error that hear returned.
 	closed(err error) (code int, reason string)
 	cut()
 }
@@ -102,8 +102,8 @@ func (t *gorillaTalker) closed(err error) (int, string) {
 	return e.Code, e.Text
 }
 
-// inFragments writes a message piece by piece. Both libraries send what exceeds their buffers as a
-// fragment.
+// inFragments writes a message in n pieces. Both WebSocket libraries send a fragment whenever their
+// write buffer overflows.
 func inFragments(w io.WriteCloser, message []byte, n int) error {
 	for i := range n {
 		if _, err := w.Write(message[i*len(message)/n : (i+1)*len(message)/n]); err != nil {
@@ -115,7 +115,7 @@ func inFragments(w io.WriteCloser, message []byte, n int) error {
 
 const most = 4 << 20 // bytes of a message
 
-// servers echo each message and the close frame.
+// servers has a WebSocket server for each library. Each echoes all messages and the close frame.
 var servers = map[string]func(t *testing.T) http.HandlerFunc{
 	"coder": func(t *testing.T) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -157,7 +157,7 @@ func echoAll(t talker) {
 // talkFor is the time limit for a conversation, allowing for a busy machine.
 const talkFor = 2 * time.Minute
 
-// clients dial through the front.
+// clients has a function for each WebSocket library that connects through the front.
 var clients = map[string]func(t *testing.T, front string) talker{
 	"coder": func(t *testing.T, front string) talker {
 		t.Helper()
@@ -190,7 +190,7 @@ var clients = map[string]func(t *testing.T, front string) talker{
 	},
 }
 
-// frontOf runs a front before a web server in Go.
+// frontOf starts a net/http server with the given handler, and a front that forwards to it.
 func frontOf(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, string) {
 	t.Helper()
 	srv := httptest.NewServer(origin)
@@ -225,7 +225,7 @@ func TestWebSocket(t *testing.T) {
 					}
 					again := *s
 					again.Connect = time.Duration(i+1) * time.Second
-					h.SetSite(&again) // a reload does not end it
+					h.SetSite(&again) // a reload must not close the WebSocket
 				}
 				sayGoodbye(t, c)
 			})
@@ -250,7 +250,8 @@ func sayGoodbye(t *testing.T, c talker) {
 	}
 }
 
-// The client sees the origin's close frame, and also an abrupt close.
+// The client must notice when the origin ends a WebSocket, whether with a close frame or by
+// dropping the connection.
 func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 	for client, dial := range clients {
 		t.Run(client, func(t *testing.T) {
@@ -286,7 +287,7 @@ func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 	}
 }
 
-// The client receives the origin's rejection.
+// If the origin rejects a WebSocket handshake, the client receives the origin's response.
 func TestWebSocketRefused(t *testing.T) {
 	_, _, front := frontOf(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not you", http.StatusForbidden)
@@ -304,7 +305,7 @@ func TestWebSocketRefused(t *testing.T) {
 	}
 }
 
-// Many connections at once are not mixed up.
+// Messages of many concurrent WebSocket connections must not be mixed up.
 func TestManyWebSockets(t *testing.T) {
 	_, _, front := frontOf(t, servers["gorilla"](t))
 	var all sync.WaitGroup
@@ -327,7 +328,7 @@ func TestManyWebSockets(t *testing.T) {
 	all.Wait()
 }
 
-// frame is one frame as an origin sends it (RFC 6455, section 5.2).
+// frame encodes one WebSocket frame as a server sends it (RFC 6455, section 5.2).
 func frame(opcode byte, last bool, payload string) string {
 	if last {
 		opcode |= 0x80
@@ -339,8 +340,8 @@ func frame(opcode byte, last bool, payload string) string {
 	return string(b) + payload
 }
 
-// Frames in one piece with the 101, fragments with a ping in between, and frames that come byte by
-// byte arrive.
+// The client must receive the origin's frames in three unusual cases: they are sent in the same
+// write as the 101 response, a ping is sent between fragments, or they are sent byte by byte.
 func TestWebSocketFramesAfter101(t *testing.T) {
 	const text, more, ping = 1, 0, 9
 	long := strings.Repeat("long ", 200)

@@ -27,7 +27,7 @@ func serverAt(t *testing.T, h http.Handler) *url.URL {
 	return &url.URL{Scheme: "http", Host: srv.Listener.Addr().String()}
 }
 
-// secureClients dial wss.
+// secureClients has a function for each WebSocket library that connects over TLS (wss).
 var secureClients = map[string]func(t *testing.T, front string, cfg *tls.Config) talker{
 	"coder": func(t *testing.T, front string, cfg *tls.Config) talker {
 		t.Helper()

@@ -17,8 +17,9 @@ import (
 	"backhand/proxy"
 )
 
-// Neither side closes an idle connection within an hour. So a request that waits for an idle
-// connection's worker never ends, and the result does not depend on the machine's speed.
+// Apache prefork ties a worker to each connection, so the proxy must close idle connections to let
+// waiting requests in. The idle timeouts are set to an hour, so that a failure shows as a hang and
+// the result does not depend on the machine's speed.
 func TestApachePreforkServesMoreClientsThanWorkers(t *testing.T) {
 	lab.Need(t, "root", "apache2", "php")
 	host := lab.New(t, 1).Host(1)

@@ -17,7 +17,7 @@ import (
 
 // workerServer models a web server at ownAddr. A request for /DURATION takes that long.
 type workerServer struct {
-	workers     int  // each is bound to a connection until that closes; 0: no limit
+	workers     int  // number of workers, each tied to one connection until it closes; 0: no limit
 	apache      bool // send Apache's Server header, and close after 100 requests
 	eventLoop   bool // a request blocks all other work
 	ignoresEOF  bool // keep a connection open after the client has half-closed it
@@ -53,7 +53,8 @@ func (s *workerServer) start(l *lab) {
 	}
 }
 
-// work takes d, during which an event loop does nothing else.
+// work simulates a request that takes the duration d. If the server is an event loop, all its other
+// requests are blocked meanwhile.
 func (s *workerServer) work(d time.Duration, then func()) {
 	if s.eventLoop {
 		s.loop <- struct{}{}
@@ -102,7 +103,8 @@ func (s *workerServer) serve(queued *queuedConn) {
 	}
 }
 
-// dial connects like TCP: the kernel completes the handshake and buffers data before an accept.
+// dial connects to the server. As with TCP, it succeeds and buffers data even before the server
+// accepts the connection.
 func (s *workerServer) dial(context.Context, netip.Addr, string) (net.Conn, error) {
 	near, far := net.Pipe()
 	c := &queuedConn{Conn: far, data: make(chan []byte, 16), eof: make(chan struct{})}
@@ -119,7 +121,7 @@ type queuedConn struct {
 	unread []byte
 }
 
-// Read gives up after Apache's keep-alive timeout.
+// Read reads from the connection, and fails if Apache's keep-alive timeout passes first.
 func (c *queuedConn) Read(b []byte) (int, error) {
 	if len(c.unread) == 0 {
 		select {

@@ -24,11 +24,11 @@ type workerSite struct {
 	twoAgents bool // the server is the origin of a second agent instead
 	twoFarms  bool // it is a member of two farms
 	reach     Reach
-	noProbes  bool // connections cannot be half-closed, so the pools know no worker limits
+	noProbes  bool // connections cannot be half-closed, so the pools cannot probe for a worker limit
 }
 
-// start runs the agents and the server. The function that it returns sends request number i, which
-// takes the server d, and returns its latency.
+// start runs the agents and the server. The returned function sends request number i, on which the
+// server works for the duration d, and returns its latency.
 func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Duration) time.Duration) {
 	s.start(l)
 	fronts, paths := []string{frontAddr}, []string{"/"}
@@ -107,7 +107,8 @@ func (load randomLoad) run(t *testing.T, w workerSite, s *workerServer) []time.D
 	return latencies
 }
 
-// idealP90 returns the 90th percentile of the latency if a free worker takes the oldest request.
+// idealP90 returns the 90th percentile latency of an ideal server with the given number of workers,
+// in which a free worker always takes the oldest request.
 func (load randomLoad) idealP90(workers int) time.Duration {
 	r, freeAt := rand.New(rand.NewPCG(load.seed, 1)), make([]time.Duration, workers)
 	var now time.Duration
@@ -123,7 +124,8 @@ func (load randomLoad) idealP90(workers int) time.Duration {
 	return latencies[load.requests*9/10]
 }
 
-// sendBurst sends n requests that take d, almost at once, and returns when the last one ended.
+// sendBurst sends n requests almost at once, each needing the duration d at the server. It returns
+// the time until the last one finished.
 func sendBurst(send func(int, time.Duration) time.Duration, n int, d time.Duration) time.Duration {
 	start := time.Now()
 	var wg sync.WaitGroup
@@ -194,7 +196,8 @@ func TestBusyConnectionsDoNotStarveNewOnes(t *testing.T) {
 				})
 				time.Sleep(10500 * time.Microsecond / time.Duration(clients))
 			}
-			// The agent's file descriptors suffice for one connection per client, and a few more.
+			// The agent may open one connection per client plus a few more, which is all that its
+			// file descriptors allow.
 			var maxOpen int64
 			for range 600 {
 				time.Sleep(time.Millisecond)
@@ -207,7 +210,8 @@ func TestBusyConnectionsDoNotStarveNewOnes(t *testing.T) {
 	}
 }
 
-// The first front has no waiting request that could tell it about the limit.
+// The idle connections of one front occupy all of Apache's workers. That front must free a worker
+// for a second front, although none of its own requests are waiting.
 func TestFrontLeavesApacheWorkersToAnother(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		send := workerSite{fronts: 2}.start(l, &workerServer{workers: 4, apache: true})
@@ -218,7 +222,8 @@ func TestFrontLeavesApacheWorkersToAnother(t *testing.T) {
 	})
 }
 
-// check runs a health check that takes the server d, and reports whether it passed within limit.
+// check runs a health check on which the server works for the duration d, and reports whether it
+// passed within the time limit.
 func (s *workerServer) check(l *lab, d, limit time.Duration) bool {
 	c, _ := l.handler["front"].DialHealthCheck("tcp", ownAddr, func() (net.Conn, error) {
 		return s.dial(l.t.Context(), netip.Addr{}, ownAddr)
@@ -342,7 +347,8 @@ func TestNoWorkerLimitCausesNoReconnects(t *testing.T) {
 		{"long polls", nil, 100 * ms, longPolls, 4, 0},
 		{"Apache event", func() *workerServer { return &workerServer{apache: true} }, 50 * ms, exponential(100 * ms), 7, 0},
 		{"tunnel", func() *workerServer { return &workerServer{acceptDelay: 300 * ms} }, 100 * ms, exponential(200 * ms), 4, 0},
-		// Some of these cannot be told from a worker limit without closing a few connections.
+		// Some of these servers look as if they had a worker limit. The pool has to close a few
+		// connections to find out that they do not.
 		{"blocked event loop", func() *workerServer { return &workerServer{eventLoop: true} }, 200 * ms, exponential(100 * ms), 6, 6},
 		{"overloaded event loop", func() *workerServer { return &workerServer{eventLoop: true} }, 4 * ms, func(*rand.Rand) time.Duration { return 10 * ms }, 3, 0},
 		{"probes ignored", func() *workerServer { return &workerServer{ignoresEOF: true} }, 100 * ms, exponential(300 * ms), 4, 12},

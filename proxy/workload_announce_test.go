@@ -27,7 +27,8 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 	checkMean(t, got, w, 1.15)
 }
 
-// The CPUs of an announcing member are only a guess of its capacity, and no agent corrects it.
+// If agents only announce their members, capacity is guessed from the CPU count and never measured.
+// Even with a wrong guess, the mean latency must stay close to that of least-connections balancing.
 func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
 	w := workloads["unequal-cpus"]
 	w.fronts, w.announce = 3, true

@@ -10,10 +10,12 @@ import (
 
 var workloadSeed = flag.Uint64("workload.seed", 1, "seed of the requests in TestWorkload*")
 
-// forWorkloads plays each named workload and passes the result to check. The default is three
-// fronts. A name may end in "/agentless" or "/older" for members without an agent or load details.
+// forWorkloads runs each workload in the space-separated list names, with three fronts by default,
+// and passes the result to check. The suffix "/agentless" on a name selects members without agents,
+// and "/older" selects agents that report no load details.
 //
-// Goroutine scheduling changes the results a little, so the bounds are looser than typical results.
+// Goroutine scheduling changes the results a little, so the tests' bounds are looser than typical
+// results.
 func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, workloadResult)) {
 	for name := range strings.FieldsSeq(names) {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +35,8 @@ func forWorkloads(t *testing.T, names string, check func(*testing.T, workload, w
 	}
 }
 
-// inFullSuite returns names if BACKHAND_TEST=all.
+// inFullSuite returns the given workload names, with a leading space, if BACKHAND_TEST=all is set.
+// Otherwise it returns "".
 func inFullSuite(names string) string {
 	if !isFullSuite() {
 		return ""
@@ -41,7 +44,8 @@ func inFullSuite(names string) string {
 	return " " + names
 }
 
-// checkMean compares a result with that of a baseline.
+// checkMean runs the baseline workload, and checks that the mean latency in got is at most maxRatio
+// times the baseline's.
 func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio float64) {
 	t.Helper()
 	base := baseline.play(t, *workloadSeed)
@@ -147,7 +151,8 @@ func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
 			t.Error("long polls triggered overload protection")
 		}
 	})
-	// These are close to a real overload, in which the mean varies too much to compare two runs.
+	// These workloads are close to overload, where the mean latency varies too much to compare
+	// runs. Check only failures and the 99th percentile.
 	forWorkloads(t, "self-calls"+inFullSuite("self-calls-nat"), func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed > 0 || got.p99 > 5000 {
 			t.Error("inner requests waited behind their callers")

@@ -16,18 +16,20 @@ import (
 	"time"
 )
 
-// flow is a Poisson process of clients, whose requests have log-normal work.
+// flow describes a stream of simulated clients. They arrive as a Poisson process, and the service
+// times of their requests are log-normally distributed.
 type flow struct {
 	kind       string // see modelServer.ServeHTTP
 	rate, work float64
 	from, to   float64 // seconds between which clients arrive
 
-	// paths lists the request targets, separated by spaces. In each request, * becomes a new word
-	// and # a number. The default is assetPaths for static files, and otherwise the kind.
+	// paths lists the request targets, separated by spaces. In each request, "*" is replaced by a
+	// new word and "#" by a number. If paths is empty, static files use assetPaths, and other
+	// requests use the flow's kind as their path.
 	paths            string
 	body             int    // bytes of a POST
-	status           int    // of a healthy server; 0: 200
-	client           string // its address; "": outside the cluster
+	status           int    // status that a healthy server returns; 0 means 200
+	client           string // the client's address; empty for a client outside the cluster
 	unmeasured, even bool   // even: all requests take the same time
 
 	together int     // further clients that arrive with each client
@@ -38,11 +40,12 @@ type flow struct {
 
 const (
 	assetPaths = "/assets/app.js /assets/style.css /favicon.ico /img/*.png /uploads/#/*.jpg"
-	// untilEnd is the value of flow.more for a closed loop.
+	// untilEnd is the value of flow.more for clients that keep sending requests until the run ends.
 	untilEnd = math.MaxInt
 )
 
-// modelClient is one client of a flow. It uses one front, and returns the last cookie it was sent.
+// modelClient is one client of a flow. It always uses the same front, and sends back the last
+// cookie that it received.
 type modelClient struct {
 	flow
 	run    *workloadRun
@@ -81,7 +84,8 @@ func (c *modelClient) drawPath() string {
 
 func drawOne[T any](rng *rand.Rand, values ...T) T { return values[rng.IntN(len(values))] }
 
-// holdStream keeps a stream open until the run ends. After a failure it waits, as browsers do.
+// holdStream keeps a streaming request open until the run ends. After a failure, it waits before it
+// reconnects, as browsers do.
 func (c *modelClient) holdStream() {
 	ctx, path, work := c.run.ctx, c.drawPath(), c.drawWork()
 	for c.sendRequest(ctx, path, work, false) || sleepCtx(ctx, 0.1+c.rng.Float64()) {
@@ -99,7 +103,8 @@ func (c *modelClient) visitSite() {
 			w.recordRequest(start, ok, ctx.Err() != nil)
 		}
 		cancel()
-		// The minimum keeps a loop from spinning on responses that take no simulated time.
+		// Pause for at least 1 ms. Otherwise the loop would spin forever on responses that take no
+		// simulated time.
 		next := max(w.elapsed(), c.wake) + max(c.think*c.rng.ExpFloat64(), 0.001)
 		if sent == c.more || next >= w.to {
 			return

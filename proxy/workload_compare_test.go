@@ -10,8 +10,8 @@ import (
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
-// isLongSuite reports whether this is the full suite without the race detector, under which the
-// comparisons of policies would take minutes.
+// isLongSuite reports whether the full suite is running without the race detector. With the race
+// detector, the comparisons of balancing policies would take minutes.
 func isLongSuite() bool { return isFullSuite() && !hasRaceDetector() }
 
 func hasRaceDetector() bool {
@@ -19,7 +19,7 @@ func hasRaceDetector() bool {
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// inLongSuite returns names if isLongSuite.
+// inLongSuite returns the given workload names if isLongSuite reports true, and "" otherwise.
 func inLongSuite(names string) string {
 	if !isLongSuite() {
 		return ""
@@ -27,7 +27,8 @@ func inLongSuite(names string) string {
 	return " " + names
 }
 
-// playSeeds plays n seeds. It returns the total of requests, and the average mean, p99 and failed.
+// playSeeds runs the workload with n consecutive seeds. The result has the total number of
+// requests, and the averages of mean latency, p99 latency and failure rate.
 func (w workload) playSeeds(t *testing.T, first uint64, n int) (all workloadResult) {
 	for i := range n {
 		r := w.play(t, first+uint64(i))
@@ -39,15 +40,18 @@ func (w workload) playSeeds(t *testing.T, first uint64, n int) (all workloadResu
 	return all
 }
 
-// policyComparison holds the results of the default chain and of least connections.
+// policyComparison holds the results of one workload under the default balancing chain (got) and
+// under two least-connections baselines, which break ties in turn or at random.
 type policyComparison struct{ got, inTurn, atRandom workloadResult }
 
-// compareWithLeastConn plays the n seeds that gave the result got with least connections.
+// compareWithLeastConn runs the workload with least-connections balancing, and compares the result
+// with got. The parameters first and n must select the same seeds that produced got.
 func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first uint64, n int) policyComparison {
 	w.leastConn = true
 	base := w.playSeeds(t, first, n)
 	c := policyComparison{got, base, base}
-	// A result that is level with one baseline is level with both, which saves the second.
+	// Run the second baseline only if the result differs from the first. Otherwise the result
+	// cannot be worse or better than both.
 	if worse, better := c.judgeResults(); worse || better {
 		w.randomTies = true
 		c.atRandom = w.playSeeds(t, first, n)
@@ -55,7 +59,8 @@ func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first u
 	return c
 }
 
-// confirmLoss repeats a comparison that used the first seed with three other seeds.
+// confirmLoss repeats the comparison with three other seeds, and reports whether the default chain
+// is still worse than least connections.
 func (w workload) confirmLoss(t *testing.T) (c policyComparison, confirmed bool) {
 	first, n := *workloadSeed+1, 3
 	c = w.compareWithLeastConn(t, w.playSeeds(t, first, n), first, n)
@@ -73,7 +78,7 @@ func (c policyComparison) judgeResults() (worse, better bool) {
 	threeRequests := 3 * 100 / float64(c.got.requests)
 	compare(c.got.failed, c.inTurn.failed, c.atRandom.failed, 1.2, max(0.5, threeRequests))
 	if worse || better {
-		return worse, better // the latencies are not those of the same work
+		return worse, better // latencies are not comparable if the failure rates differ
 	}
 	compare(c.got.mean, c.inTurn.mean, c.atRandom.mean, 1.1, 2)
 	if c.got.requests >= 500 {
@@ -82,13 +87,13 @@ func (c policyComparison) judgeResults() (worse, better bool) {
 	return worse, better && !worse
 }
 
-// averageBaselines returns the average of the two results of least connections.
+// averageBaselines returns the average of the two least-connections results.
 func (c policyComparison) averageBaselines() workloadResult {
 	a, b := c.inTurn, c.atRandom
 	return workloadResult{mean: (a.mean + b.mean) / 2, p99: (a.p99 + b.p99) / 2, failed: (a.failed + b.failed) / 2}
 }
 
-// isGross reports whether a confirmed loss is severe.
+// isGross reports whether the default chain is far worse than the least-connections baselines.
 func (c policyComparison) isGross() bool {
 	base := c.averageBaselines()
 	return c.got.mean > 1.5*base.mean || c.got.failed > 1.5*base.failed+5

@@ -29,22 +29,23 @@ type workload struct {
 
 	// By default each member has an agent that proxies, and the fronts are other hosts.
 	agentless    bool // the members are static servers
-	announce     bool // the members' agents only send beats
+	announce     bool // the members' agents only send heartbeats
 	memberFronts bool // the first members are the fronts
 
 	leastConn   bool // balance by open connections, without agents on the members
 	randomTies  bool // with leastConn, break ties at random instead of in turn
 	capacity    bool // configure the true capacity
 	unprotected bool
-	released    int // so many members announce no LoadDetail
+	released    int // number of members that, like older agents, announce no LoadDetail
 }
 
-// workloadEvents changes servers during a run. after waits until a time since the start.
+// workloadEvents is a script that changes the servers during a run. It calls the function after to
+// wait until the given number of seconds since the start.
 type workloadEvents = func(after func(seconds float64), servers []*modelServer)
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// sleepCtx reports whether the time passed before the context ended.
+// sleepCtx sleeps for s seconds. It returns false if ctx ends first.
 func sleepCtx(ctx context.Context, s float64) bool {
 	select {
 	case <-time.After(seconds(s)):
@@ -78,7 +79,7 @@ type workloadRun struct {
 	frontAddrs []string
 	idle       []chan *modelConn // by front
 
-	// Guarded by lab.mu.
+	// The fields below are guarded by lab.mu.
 	result workloadResult
 	times  []float64 // ms
 }
@@ -131,7 +132,7 @@ func leastConnections(randomTies bool) candidacy.Spec {
 	}}
 }
 
-// modelAgent stands in for package agent.
+// modelAgent is a simplified replacement for package agent in workload simulations.
 type modelAgent struct {
 	server  *modelServer     // nil unless it is a member
 	chain   *candidacy.Chain // nil unless it is a front
@@ -157,7 +158,7 @@ func (w *workloadRun) newChain() *candidacy.Chain {
 func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool, seed uint64) *modelAgent {
 	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &Site{}
 	if s != nil && w.announce {
-		w.addNode(name, s.addr).Direct = true // its meter is read, but sees no requests
+		w.addNode(name, s.addr).Direct = true // the node reports its meter, but requests bypass its agent
 		return a
 	}
 	if s != nil {
@@ -179,7 +180,7 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	return a
 }
 
-// sendBeat replaces node i with its agent's next announcement.
+// sendBeat simulates a heartbeat: it replaces node i with the current state of its agent a.
 func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 	n := *w.nodes[i]
 	n.Sequence, n.Heard, w.nodes[i] = n.Sequence+1, time.Now(), &n
@@ -200,7 +201,7 @@ func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 	w.result.maxQueue = max(w.result.maxQueue, n.Services[0].Queued)
 }
 
-// startCluster starts the servers and agents, and their beats and snapshots.
+// startCluster starts the servers and agents, and the periodic heartbeats and snapshot updates.
 func (w *workloadRun) startCluster(seed uint64) {
 	w.reg = candidacy.Builtin()
 	w.reg.Add(leastConnections(w.randomTies))
@@ -245,7 +246,7 @@ func (w *workloadRun) startCluster(seed uint64) {
 		}
 		for i, a := range agents {
 			if a.chain == nil && tick > 0 && !beatsAt(i, tick+1) {
-				continue // a member needs a new snapshot only for its next beat
+				continue // a member's snapshot is needed only for its next heartbeat
 			}
 			snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: w.nodes[i].ID, Nodes: w.nodes, Physicals: w.phys, Live: a.live})
 			if f := snap.Farm("web"); f != nil && a.chain != nil {
@@ -262,7 +263,8 @@ func (w *workloadRun) startCluster(seed uint64) {
 	}()
 }
 
-// runClients runs the flows, and returns when every client without a stream has finished.
+// runClients starts the clients of all flows, and waits for all of them except those that hold
+// streams open.
 func (w *workloadRun) runClients(seed uint64) {
 	var clients sync.WaitGroup
 	for i, f := range w.flows {

@@ -17,7 +17,8 @@ func staticFiles(rate float64) flow {
 
 func (f flow) withPaths(paths string) flow { f.paths = paths; return f }
 
-// pauseInTurn pauses one of n servers after the other during the first minute.
+// pauseInTurn returns events that pause the n servers one after another, during the first minute of
+// a run.
 func pauseInTurn(n int, every, length float64) workloadEvents {
 	var events []serverEvent
 	for i := range int(60 / every) {
@@ -28,7 +29,8 @@ func pauseInTurn(n int, every, length float64) workloadEvents {
 	return scheduleEvents(events...)
 }
 
-// mixedWorkloads are ordinary sites that mislead a policy which trusts response times.
+// mixedWorkloads are realistic sites on which response times are a misleading measure of a member's
+// load.
 var mixedWorkloads = map[string]workload{
 	"app-down": { // php-fpm is dead on one member, and its nginx still serves static files
 		servers: fourEqual, flows: []flow{sitePages(3, 0.2), staticFiles(57)},
@@ -42,7 +44,7 @@ var mixedWorkloads = map[string]workload{
 		servers: sixEqual, flows: []flow{sitePages(60, 0.2)},
 		events: scheduleEvents(serverEvent{3, 0, setStatus(200)}), fronts: 1, timeout: 10,
 	},
-	"sticky-poller": { // users log in beside a tab that polls a cheap path, and then begin to work
+	"sticky-poller": { // users log in while another tab polls a cheap path, and then begin to work
 		servers: servers(4, serverSpec{cpus: 2, workers: 2}),
 		flows: []flow{
 			{kind: "page", paths: sitePaths, rate: 4, work: 0.2, from: 2, to: 14, more: untilEnd, think: 1.6, wake: 14},
@@ -81,7 +83,7 @@ var mixedWorkloads = map[string]workload{
 		events: pauseInTurn(2, 5, 2), fronts: 1, timeout: 10, to: 34,
 	},
 
-	"job-runners": { // 50 clients in a loop share four workers; in order, a request takes 2.5 s
+	"job-runners": { // 50 looping clients share four workers; served in order, each request takes 2.5 s
 		servers: servers(2, serverSpec{cpus: 2, workers: 2}),
 		flows: []flow{
 			sitePages(8, 0.2).during(0, 8),
@@ -125,10 +127,11 @@ func TestWorkloadsWithADefaultPage(t *testing.T) {
 	})
 }
 
-// checkNoWorse fails the test if the default chain has a confirmed loss to least connections.
+// checkNoWorse fails the test if the default chain performs worse than least connections, and
+// further seeds confirm this.
 func checkNoWorse(t *testing.T, w workload, got workloadResult) {
 	t.Helper()
-	// One seed can hide a loss, so the long suite always plays the others.
+	// A single seed can hide a bad result, so only the short suite stops after one good seed.
 	if !isLongSuite() {
 		if worse, _ := w.compareWithLeastConn(t, got, *workloadSeed, 1).judgeResults(); !worse {
 			return
@@ -148,7 +151,8 @@ func TestWorkloadsWithMixedRequests(t *testing.T) {
 
 func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	forWorkloads(t, "new-assets"+inLongSuite("new-assets/agentless long-pause/agentless"), checkNoWorse)
-	// A few cold or paused requests decide these means, which vary by a fifth from seed to seed.
+	// In these workloads, a few cold or paused requests dominate the mean latency, which varies by
+	// 20% from seed to seed.
 	names := inLongSuite("cold-deploy cold-deploy/agentless long-pause")
 	forWorkloads(t, names, func(t *testing.T, w workload, _ workloadResult) {
 		const seeds, maxRatio = 16, 1.25
@@ -159,10 +163,12 @@ func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	})
 }
 
-// Overload protection is part of the member's agent, so these have no agentless variant.
+// These workloads build up long queues and need overload protection. That runs in the member's
+// agent, so they have no agentless variant.
 func TestWorkloadsWithLongQueues(t *testing.T) {
 	forWorkloads(t, "login-storm", checkNoWorse)
-	// With some seeds the wait comes close to the timeout, and a few requests exceed it.
+	// With some seeds, the queueing time comes close to the client timeout, so allow a few failed
+	// requests.
 	forWorkloads(t, "job-runners", func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed > 3 {
 			t.Error("requests time out although they could be served in order")

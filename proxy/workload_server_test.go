@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// serverSpec describes a web server. Requests beyond workers wait in order, and workers beyond
-// cores share them.
+// serverSpec describes a simulated web server. If all workers are busy, requests wait in a queue.
+// If more workers are busy than there are cores, they share the cores.
 type serverSpec struct {
 	cpus, workers, cores int
 	slowness, thrash     float64
@@ -35,13 +35,13 @@ type workerPool struct {
 	coldness float64 // the next job takes 1 + coldness times as long
 	progress float64 // work done for each running job since the start
 	at       time.Time
-	running  []modelJob // by end
+	running  []modelJob // sorted by the field end
 	backlog  []modelJob
 	timer    *time.Timer
 }
 
 type modelJob struct {
-	end  float64 // progress at which it is done; in the backlog, its work
+	end  float64 // value of progress at which the job is done; for a queued job, its amount of work
 	done chan struct{}
 }
 
@@ -60,7 +60,8 @@ func (p *workerPool) speed() float64 {
 	return cores / n / (1 + p.thrash*(n-cores)) / cmp.Or(p.slowness, 1)
 }
 
-// change applies f at the present time and schedules the next completion.
+// change advances the running jobs to the current time, calls f, and schedules the next job
+// completion.
 func (p *workerPool) change(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,8 +106,8 @@ type modelServer struct {
 	status          atomic.Int64 // if not 0, every request gets this status at once
 	appStatus       atomic.Int64 // like status, but static files still work
 	lacksAssets     atomic.Bool  // requests of the kind "new-asset" get 404
-	absent          atomic.Bool  // it is not a member
-	down            atomic.Bool  // it refuses connections
+	absent          atomic.Bool  // the server is not a member of the farm
+	down            atomic.Bool  // the server refuses connections
 	streams, served atomic.Int64
 
 	stop func() // set by startServer
@@ -127,7 +128,8 @@ func (s *modelServer) startServer() {
 	s.down.Store(false)
 }
 
-// serverLifetimeKey is the key of a context that ends when the server stops.
+// serverLifetimeKey is the context key for a value that is itself a context, which ends when the
+// server stops.
 type serverLifetimeKey struct{}
 
 // stopServer closes the listener and the streams, and lets other requests finish.
@@ -151,7 +153,8 @@ func (s *modelServer) faultStatus(kind string) int {
 	return int(cmp.Or(s.status.Load(), s.appStatus.Load()))
 }
 
-// ServeHTTP does what the Job header describes: kind, work, status, and whether it is measured.
+// ServeHTTP simulates the job in the request's Job header. The header gives the kind of request,
+// its amount of work, its status code, and whether it is measured.
 func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	job := strings.Fields(r.Header.Get("Job"))
 	kind := job[0]
@@ -162,7 +165,7 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.served.Add(1)
 	}
 	if status := s.faultStatus(kind); status != 0 {
-		w.Header().Set("Wrong", "yes") // lets the client recognise a wrong 200
+		w.Header().Set("Wrong", "yes") // tells the client that this response is a failure, even with status 200
 		w.WriteHeader(status)
 		return
 	}
@@ -180,7 +183,7 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer context.AfterFunc(ctx.Value(serverLifetimeKey{}).(context.Context), cancel)()
 	}
 	switch kind {
-	case "static", "new-asset", "poll": // without a worker
+	case "static", "new-asset", "poll": // these requests need no worker
 		sleepCtx(ctx, work)
 	case "events":
 		<-ctx.Done()

@@ -14,7 +14,7 @@ import (
 
 var workloadSites = flag.String("workload.sites", "", "range FIRST-LAST of the sites in TestWorkloadGeneratedSites")
 
-// selectSites returns the numbers of the first and the last site to test.
+// selectSites returns the range of generated sites to test, as the first and last site number.
 func selectSites(t *testing.T) (first, last uint64) {
 	switch {
 	case *workloadSites != "":
@@ -30,8 +30,9 @@ func selectSites(t *testing.T) (first, last uint64) {
 	return 1, 6
 }
 
-// TestWorkloadGeneratedSites compares the default chain with least connections on random sites.
-// A loss is confirmed if it holds on the average of three more seeds.
+// TestWorkloadGeneratedSites compares the default balancing chain with least connections on
+// randomly generated sites. A worse result counts only if the average of three more seeds is also
+// worse.
 func TestWorkloadGeneratedSites(t *testing.T) {
 	var (
 		mu                                     sync.Mutex
@@ -87,11 +88,12 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 	})
 }
 
-// siteGenerator draws an ordinary site. Any change to its draws changes all sites.
+// siteGenerator generates a random, realistic workload. Any change to the sequence of random
+// numbers that it uses changes all generated sites.
 type siteGenerator struct {
 	workload
 	rng      *rand.Rand
-	pages    []flow // the application's requests, as open flows
+	pages    []flow // the application's requests, arriving independently of responses
 	schedule []serverEvent
 	notes    []string
 }
@@ -154,7 +156,8 @@ func (g *siteGenerator) drawFarm() {
 		g.fronts, len(g.servers), layout, specs, base.thrash)
 }
 
-// drawRequests draws up to three kinds of pages, and the static files or cache hits beside them.
+// drawRequests generates the site's traffic: up to three kinds of pages, plus requests for static
+// files or cached pages.
 func (g *siteGenerator) drawRequests() {
 	load, busy := g.drawUniform(0.05, 0.85), 0.0
 	for _, s := range g.servers {
@@ -162,7 +165,7 @@ func (g *siteGenerator) drawRequests() {
 	}
 	g.addNote("%.0f%% load", 100*load)
 	cheap := drawOne(g.rng, 0, g.drawUniform(0, 0.95), g.drawUniform(0.5, 0.95))
-	// The limits on the rates keep a run cheap and its results meaningful.
+	// Bound the request rate: a high rate makes the run slow, and a low rate gives too few samples.
 	rate := min(max(busy/g.drawLogUniform(0.03, 0.5), 4), max(min(25, 60*(1-cheap)), busy/0.8))
 	shares := []float64{1, g.drawUniform(0.1, 1), g.drawUniform(0.01, 0.1)}[:1+g.rng.IntN(3)]
 	costs := []float64{1, g.drawUniform(0.1, 2), g.drawUniform(3, 10)}
@@ -229,7 +232,7 @@ func (g *siteGenerator) drawBackground() {
 	}
 }
 
-// drawEvent draws an event on one server, or on the whole site.
+// drawEvent adds a random event that affects either the given server or the whole site.
 func (g *siteGenerator) drawEvent(server int) {
 	at := g.drawUniform(6, 18)
 	addSpan := func(name string, shortest, longest float64, begin, end func(*modelServer)) {

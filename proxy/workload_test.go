@@ -10,10 +10,12 @@ func pages(rate, work float64) flow { return flow{kind: "page", rate: rate, work
 
 func (f flow) during(from, to float64) flow { f.from, f.to = from, to; return f }
 
-// crowd is about n clients that connect within four seconds and stay.
+// crowd returns a flow of about n clients that connect within the first four seconds and keep long
+// requests open.
 func crowd(kind string, n float64) flow { return flow{kind: kind, rate: n / 4, work: 20, to: 4} }
 
-// withStatus makes the first n servers return the status at once between two times.
+// withStatus makes the first n servers respond to every request at once with the given status. The
+// parameters from and to give the period, in seconds since the start.
 func withStatus(n int, status int64, from, to float64) workloadEvents {
 	return func(after func(float64), all []*modelServer) {
 		status := status
@@ -27,7 +29,8 @@ func withStatus(n int, status int64, from, to float64) workloadEvents {
 	}
 }
 
-// slowing slows the first n servers between two times.
+// slowing slows the first n servers down by the given factor. The parameters from and to give the
+// period, in seconds since the start.
 func slowing(n int, factor, from, to float64) workloadEvents {
 	return func(after func(float64), all []*modelServer) {
 		factor := factor
@@ -41,7 +44,8 @@ func slowing(n int, factor, from, to float64) workloadEvents {
 	}
 }
 
-// firstJoinsLate keeps the first server away while a crowd connects.
+// firstJoinsLate keeps the first server out of the farm until the initial crowd of clients has
+// connected to the others.
 func firstJoinsLate(after func(float64), all []*modelServer) {
 	all[0].absent.Store(true)
 	after(4)
@@ -57,7 +61,7 @@ var (
 	thrashing = servers(4, serverSpec{cpus: 4, cores: 4, workers: 150, thrash: 0.02})
 	samePools = []serverSpec{{cpus: 2, workers: 5}, {cpus: 4, workers: 5}, {cpus: 4, workers: 5}, {cpus: 16, workers: 5}}
 	sameHosts = []serverSpec{{cpus: 4, workers: 2}, ordinary, {cpus: 4, workers: 8}, {cpus: 4, workers: 16}}
-	browsing  = pages(96, 0.1) // 60% of fourEqual
+	browsing  = pages(96, 0.1) // 60% of the capacity of the servers in fourEqual
 )
 
 var workloads = map[string]workload{
@@ -101,7 +105,7 @@ var workloads = map[string]workload{
 		flows:   []flow{browsing, crowd("poll", 400)},
 		events:  firstJoinsLate, from: 6,
 	},
-	"chatty-polls": { // enough polls return at once to make their path look like work
+	"chatty-polls": { // many polls return at once, so their path looks like that of ordinary requests
 		servers: fourEqual,
 		flows:   []flow{browsing, crowd("poll", 400), {kind: "static", paths: "/poll", rate: 30, work: 0.005, unmeasured: true}},
 		events:  firstJoinsLate, from: 6,
@@ -180,7 +184,7 @@ var workloads = map[string]workload{
 	"slow-database": {
 		servers: async, flows: []flow{browsing}, events: slowing(4, 10, 8, 18), timeout: 10,
 	},
-	"slower-and-busier": { // it looks like an overload until a limit has been tried
+	"slower-and-busier": { // looks like an overload until a concurrency limit has been tried
 		servers: async,
 		flows:   []flow{pages(30, 0.4), pages(90, 0.4).during(8, 38)},
 		events:  slowing(4, 3, 8, 38), timeout: 10, to: 40,

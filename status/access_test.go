@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// inside allows loopback, 10.58.4.0/24 and 2001:db8:58::/48 to see the page.
+// inside reports whether an address may see the status page in these tests.
 func inside(a netip.Addr) bool {
 	return a.IsLoopback() || netip.MustParsePrefix("10.58.4.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:58::/48").Contains(a)
 }

@@ -39,7 +39,7 @@ func (b tab) do(actions ...chromedp.Action) {
 	}
 }
 
-// until waits for an expression to be true.
+// until waits until the JavaScript expression is true in the tab.
 func (b tab) until(expression string) {
 	b.t.Helper()
 	lab.Eventually(b.t, 30*time.Second, func() error {
@@ -70,8 +70,9 @@ func (b tab) shoot(name string) {
 	}
 }
 
-// serve starts a server for the stage's status page and returns its URL. Each request advances the
-// stage by a second. If broken is not nil and returns true, it has handled the request instead.
+// serve starts a server for the simulated cluster's status page and returns its URL. Each request
+// advances the simulation by a second. The optional function broken sees each request first, and
+// returns true if it has written the response itself.
 func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
 	var mu sync.Mutex
 	h := NewHandler(Config{Source: s.source, Now: s.clock, Explain: func(_, target string, _ netip.Addr) Explanation {
@@ -132,7 +133,7 @@ func checkLegibility(b tab) {
 		"many": eventful(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
 	} {
 		if *shots == "" && name == "trouble" {
-			continue // "details" covers it
+			continue // the "details" case covers this
 		}
 		for _, scheme := range schemes {
 			feature := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: scheme}
@@ -188,8 +189,8 @@ func checkWithoutScript(b tab) {
 	b.until(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
 }
 
-// checkStaleDataWarning breaks the path between the agent and the browser. The tests in
-// cmd/backhand cover agents that die.
+// checkStaleDataWarning checks that the page warns of stale data when the browser can no longer get
+// updates from a running agent. The tests in cmd/backhand cover an agent that has stopped.
 func checkStaleDataWarning(b tab) {
 	var scriptless, loggedOut atomic.Bool
 	url := newStage(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {

@@ -15,7 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// Every output must count a member as available exactly if it passes byAge and is not unreachable.
+// All status outputs must agree with the balancer on which members are available. A member is
+// available if it passes byAge and is not marked as unreachable.
 func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byAge 6b"})
 	if errs != nil {

@@ -43,7 +43,8 @@ func TestFindingsPage(t *testing.T) {
 	checkGeneratedPage(t, "findings.md", table)
 }
 
-// Packages declare their kinds as constants whose names begin with "finding" or "notice".
+// The list of finding kinds must match the source code, where each kind is declared as a constant
+// whose name begins with "finding" or "notice".
 func TestFindingKindsMatchSource(t *testing.T) {
 	constant := regexp.MustCompile(`(?m)^(?:const |\t)(?:[fF]inding|notice)\w* += "(\w+)"`)
 	var declared, listed []string

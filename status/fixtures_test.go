@@ -37,7 +37,8 @@ func aNode(n byte, name string, farms ...string) *node.Node {
 	return out
 }
 
-// crowd returns size leaving nodes whose names sort before all others.
+// crowd returns the given number of nodes in the state Leaving. Their names sort before those of
+// all other nodes.
 func crowd(size int, farms ...string) []*node.Node {
 	out := make([]*node.Node, 0, size)
 	for i := range size {
@@ -65,7 +66,8 @@ func snapshot(live *node.LiveSet, nodes []*node.Node, physicals ...node.Physical
 	})
 }
 
-// sendRequests records requests to a member, of which the last inFlight have not ended.
+// sendRequests records the given number of requests to the named member. The inFlight argument says
+// how many of them are left unfinished.
 func sendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	for _, m := range s.Farm(farm).Members {
 		if m.Name == name {
@@ -81,7 +83,7 @@ func sendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	panic("no member " + name)
 }
 
-// seedInfo returns the Info of seedCluster's load balancer.
+// seedInfo returns the Info of the agent that acts as the load balancer in seedCluster.
 func seedInfo() Info {
 	return Info{
 		Cluster: "web", Name: "balancer", ID: id(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
@@ -151,8 +153,8 @@ func evil() string {
 	return s[:node.MaxName]
 }
 
-// A stage is a simulated cluster with a fake clock. Each second its nodes send beats and the first
-// node takes a sample.
+// A stage is a simulated cluster with a fake clock. In each simulated second, the nodes send beats
+// and the first node records a sample for its status page.
 type stage struct {
 	now       time.Time
 	nodes     []*node.Node
@@ -166,8 +168,8 @@ type stage struct {
 	routing   bool // count requests per route, which is slow
 }
 
-// newStage returns a stage with the front lb and a farm web. Each member gets 20 requests per
-// second, a quarter of its capacity.
+// newStage returns a simulated cluster with a load balancer named "lb" and a farm named "web". Each
+// member of the farm gets 20 requests per second, a quarter of its capacity.
 func newStage(members int) *stage {
 	s := &stage{now: now, silent: map[string]bool{}, live: node.NewLiveSet()}
 	s.metrics = newMetrics(s.source, s.clock)
@@ -206,7 +208,7 @@ func (s *stage) work(name string, requests, errors float64) {
 	v.Arrivals, v.Errors, v.Completions, v.Average = requests, errors, requests-errors, requests/v.Mu
 }
 
-// clients sets the client traffic that a front announces.
+// clients sets the client traffic that the named load balancer announces for a farm.
 func (s *stage) clients(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
 	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
@@ -220,7 +222,7 @@ func (s *stage) down(name, why string) {
 	v.Ready, v.Why = why == "", why
 }
 
-// play advances the stage by the given number of seconds.
+// play advances the simulated cluster by the given number of seconds.
 func (s *stage) play(seconds int) *stage {
 	for range seconds {
 		s.now = s.now.Add(time.Second)
@@ -238,8 +240,8 @@ func (s *stage) play(seconds int) *stage {
 	return s
 }
 
-// route records one second of the requests that members announce, as if the first step of each
-// chain had dropped the silent members.
+// route updates the load balancer's counters with one second of requests, at the rate that each
+// member announces. Silent members are counted as dropped by the first step of the route's chain.
 func (s *stage) route() {
 	s.nodes[0].Stats.Dispatched = 0
 	for i := range s.info.Routes {
@@ -262,8 +264,9 @@ func (s *stage) route() {
 	}
 }
 
-// eventful returns a stage with zones, members of different sizes and more farms, after running it
-// for the given number of seconds with several kinds of failure.
+// eventful returns a simulated cluster with zones, several farms and members of different sizes.
+// The cluster has already run for the given number of seconds, during which several kinds of
+// failure occurred.
 func eventful(members, seconds int) *stage {
 	s := newStage(members)
 	for i, n := range s.nodes[1:] {

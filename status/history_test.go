@@ -106,7 +106,7 @@ func TestRouteShowsRecentDestinations(t *testing.T) {
 			}
 			s.play(1)
 		}
-		clear(r.Dropped) // as a reload does
+		clear(r.Dropped) // a reload resets these counters too
 	}
 	if got := s.view().Routes[0]; fmt.Sprint(got.Rate, got.Left, got.To) != "4 [7 7 2] [{www2 0.75} {www1 0.25}]" {
 		t.Error(got.Rate, got.Left, got.To)
@@ -118,7 +118,7 @@ func TestErrorsOfAnOutageDoNotOutlastIt(t *testing.T) {
 	s.down("www1", "refused")
 	s.play(3).down("www1", "")
 	service := &s.node("www1").Services[0]
-	service.Errors = 1000 // its first beat after the outage
+	service.Errors = 1000 // reported in the member's first beat after the outage
 	s.play(1)
 	service.Errors = 0
 	if v := s.play(3).view(); len(v.Events) != 1 {

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// marks returns the cluster's fingerprints of the given key numbers.
+// marks returns a key fingerprint for each of the given key IDs.
 func marks(numbers ...uint8) []node.KeyMark {
 	var out []node.KeyMark
 	for _, k := range numbers {
@@ -26,8 +26,8 @@ func sealed(n *node.Node, key uint8, holds ...uint8) *node.Node {
 	return n
 }
 
-// rotating returns a cluster during a key rotation: some nodes still encrypt with the old key, one
-// of them lacks the new key, and one node is silent.
+// rotating returns a cluster in the middle of a key rotation. Some nodes still encrypt with the old
+// key, and one of those does not have the new key yet. Another node has stopped sending beats.
 func rotating() (*node.Snapshot, Info) {
 	silent := sealed(aNode(5, "www4", "web"), 1, 1)
 	silent.Heard = now.Add(-time.Minute)

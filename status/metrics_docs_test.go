@@ -15,7 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// metricSections are the headings of metrics.md. A metric belongs to the first one that matches.
+// metricSections lists the sections of metrics.md. Each metric is documented in the first section
+// whose regular expression matches its name.
 var metricSections = []struct{ title, names string }{
 	{"Requests and routes", `request|attempts|refusals|answer|decision|hedges|cookies|unproved|chain|route`},
 	{"Farms", `farm_|fronts|verdict`},
@@ -26,7 +27,8 @@ var metricSections = []struct{ title, names string }{
 	{"Agent", ``},
 }
 
-// gatherAllMetrics returns our own metrics by name, from clusters that together produce each one.
+// gatherAllMetrics returns all of backhand's metrics by name. It combines several test clusters,
+// because no single cluster produces every metric.
 func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	t.Helper()
 	s, info := farmsCluster()
@@ -53,7 +55,8 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 		}
 	}
 
-	// A scrape omits metrics without series, so compare it with what the registry declares.
+	// A scrape omits metrics that have no series. To detect missing ones, compare the gathered
+	// metrics with those that the registry declares.
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)

@@ -137,8 +137,8 @@ func FuzzPageOptions(f *testing.F) {
 	})
 }
 
-// BenchmarkTenViewers measures one second of an agent with 300 members: one sample and ten open
-// pages.
+// BenchmarkTenViewers measures the status work that an agent with 300 members does per second: it
+// records one sample and serves ten open status pages.
 func BenchmarkTenViewers(b *testing.B) {
 	s := eventful(294, 900)
 	h := NewHandler(Config{Source: s.source, Now: s.clock})

@@ -40,7 +40,8 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 	}
 }
 
-// Each member with a faulty response in the last hour gets a finding with a remedy.
+// Each member that sent a faulty response in the last hour must be reported as a finding, with
+// advice on how to fix the problem.
 func TestResponseFaultsBecomeFindings(t *testing.T) {
 	s, info := seedSource()
 	now := fixed()

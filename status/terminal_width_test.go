@@ -14,8 +14,8 @@ func terminalText(v View, width int) string {
 	return b.String()
 }
 
-// drawLongView returns a view in which every section has long text. Its names differ only in the
-// middle.
+// drawLongView returns a random View with long text in every section. The names in it differ only
+// in the middle, so that truncation can make them look alike.
 func drawLongView(t *rapid.T) View {
 	part := rapid.Custom(func(t *rapid.T) string {
 		return strings.Repeat(rapid.SampledFrom([]string{"w", "eu-", "東", "e\u0301", "🚀"}).Draw(t, "letter"),
@@ -44,7 +44,8 @@ func drawLongView(t *rapid.T) View {
 }
 
 func TestLongViewsFit100Columns(t *testing.T) {
-	// The width is counted independently of the code under test.
+	// To measure the display width independently of the code under test, replace each wide
+	// character with two letters and remove combining marks.
 	widen := strings.NewReplacer("東", "ww", "🚀", "ww", "\u0301", "")
 	views := rapid.Custom(drawLongView)
 	for seed := range 12 {

@@ -26,7 +26,7 @@ func forwardTo(to string) node.Forward {
 
 func before(d time.Duration) time.Time { return now.Add(-d) }
 
-// pushed returns statistics from name-value pairs, received two seconds ago.
+// pushed converts alternating names and values to statistics that were received two seconds ago.
 func pushed(figures ...any) []node.Stat {
 	var out []node.Stat
 	for i := 0; i < len(figures); i += 2 {
@@ -35,8 +35,8 @@ func pushed(figures ...any) []node.Stat {
 	return out
 }
 
-// farmsParts returns a cluster with physicals in each state, farms with fallbacks, and a farm that
-// is off.
+// farmsParts returns a cluster that has static servers in every state, farms with fallbacks, and a
+// farm that is switched off.
 func farmsParts() node.Parts {
 	www1 := aNode(2, "www1", "web")
 	www1.Services[0].Pushed = []node.Stat{{Name: "sessions", Value: 12}}
@@ -218,7 +218,8 @@ func TestOffOrDownFarm(t *testing.T) {
 	}
 }
 
-// A farm that only forged nodes announce is not in the configuration and gets no FarmView.
+// A farm must not get a FarmView if it is not in the configuration and only forged nodes announce
+// it.
 func TestWhichFarmsGetAFarmView(t *testing.T) {
 	farmViews := func(s *node.Snapshot) []string {
 		var names []string

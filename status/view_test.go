@@ -266,10 +266,11 @@ func drawStanding(t *rapid.T) node.Standing {
 	return node.Standing{Off: said == 1 || said == 2, Drain: said == 4, Down: said == 2 || said == 3, Why: rapid.SampledFrom([]string{"", "disks", evil()}).Draw(t, "why")}
 }
 
-// key identifies a row within a farm. IDs are unique among nodes, and names among physicals.
+// key returns a string that identifies a member within a farm. It needs both arguments, because
+// nodes are identified by ID and static servers by name.
 func key(id, name string) string { return id + "/" + name }
 
-// chosenFrom returns the keys of the farm's candidates, using the same function as the proxy.
+// chosenFrom returns key(id, name) for each member that the proxy could choose from the farm.
 func chosenFrom(f *node.Farm) []string {
 	out := []string{}
 	for _, m := range candidacy.AppendCandidates(nil, &candidacy.Request{Now: now, Farm: f}, nil) {

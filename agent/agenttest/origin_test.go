@@ -80,7 +80,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-// post submits a form as a proxy on host 2 would.
+// post sends a POST request with the forwarding headers that a proxy would add.
 func post(t *testing.T, client *http.Client, url string) Answer {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader("nine byte"))
@@ -129,7 +129,8 @@ func TestParseAnswer(t *testing.T) {
 	}
 }
 
-// Both servers write the same lines, so that a test need not know which one responded.
+// The Apache and nginx test servers must use the same format for their whoami page, so that tests
+// can parse the page without knowing which server sent it.
 func TestWhoamiFormatsMatch(t *testing.T) {
 	keys := func(text, start, end string) (found []string) {
 		for line := range strings.Lines(text) {

@@ -59,7 +59,8 @@ func TestWarningsAboutDestinations(t *testing.T) {
 	}
 }
 
-// A search for each pair of these routes would exhaust the solver, which then warns about them.
+// Many harmless rewrites must not cause warnings about access rules. If the analysis examined every
+// pair of these routes, it would reach its work limit and warn about them.
 func TestManyRewritesGetNoWarning(t *testing.T) {
 	routes := wholeSite + `files = '*.sql', answer = 403 | when = 'path contains "/wp-admin"', answer = 403`
 	for i := range 150 {

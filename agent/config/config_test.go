@@ -19,7 +19,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// host returns an Env with loopback and these addresses on eth0, eth1 and so on.
+// host returns an Env for a host that has a loopback interface, and the given addresses on eth0,
+// eth1 and so on.
 func host(addrs ...string) Env {
 	e := Env{Hostname: "www1", CPUs: 4, Writable: func(dir string) error {
 		if strings.HasPrefix(dir, "/readonly") {
@@ -259,8 +260,8 @@ func TestRunAndAnnounceRequirements(t *testing.T) {
 	if got := found(t, text+"[[listen]]\naddress = ':80'", host(), ForRun()); got != nil {
 		t.Errorf("with [[listen]]: got errors %q, want none", got)
 	}
-	// Here the web server keeps port 80, and the file may still contain the other hosts'
-	// [[listen]].
+	// In announce-only mode the web server keeps port 80. A [[listen]] table for that port, which
+	// is meant for other hosts, is not an error.
 	announced := text + "node.address = '10.58.4.1:80'\ngossip = { send = ['239.255.221.20:4445'], accept = ['10.58.4.0/24'] }\n" +
 		"[[serve]]\nfarm = 'a'\norigin = 'http://10.58.4.1:80'\n[[listen]]\naddress = ':80'\n"
 	if got := found(t, announced, host("10.58.4.1/24"), ForAnnounce()); got != nil {

@@ -18,7 +18,7 @@ import (
 
 const firstCookieKey, secondCookieKey = "correct-horse-battery-staple", "0123456789abcdef"
 
-// withCookieKeys adds cookie key files to a host.
+// withCookieKeys returns e with a set of cookie key files added.
 func withCookieKeys(e Env) Env {
 	many := ""
 	for i := range 17 {
@@ -134,7 +134,8 @@ func TestCookieErrors(t *testing.T) {
 	}
 }
 
-// Every key of the file verifies, and the first signs.
+// Cookies are signed with the first key in the key file, and accepted if signed with any of its
+// keys.
 func TestCookieSettings(t *testing.T) {
 	const text = "cluster = 'web'\n[cookie]\nkey_file = '/etc/backhand/cookie.keys'\n[[route]]\npath = '/'\nfarm = 'web'\n[[serve]]\nfarm = 'web'\n" +
 		"origin = 'http://127.0.0.1:80'\n[node]\naddress = '127.0.0.1:81'"
@@ -200,7 +201,8 @@ func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 	}
 }
 
-// An accepted key file contains only keys that an application can read, without duplicates.
+// FuzzCookieKeys checks that an accepted key file has no duplicate keys, and only keys that an
+// application can read too.
 func FuzzCookieKeys(f *testing.F) {
 	f.Add("# a\n" + firstCookieKey + "\r\n" + secondCookieKey)
 	f.Fuzz(func(t *testing.T, text string) {
@@ -221,7 +223,7 @@ func FuzzCookieKeys(f *testing.F) {
 	})
 }
 
-// The example names the default cookie explicitly.
+// The example cookie.toml must be valid. It spells out the default cookie name, "athena".
 func TestCookieExample(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/examples/cookie.toml")
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Each text follows the line cluster = "web", so it begins on line 2. It is parsed on a host with
-// lo 127.0.0.1, eth0 10.58.4.1 and eth1 10.58.5.1.
+// errorCase is a configuration text and the errors expected for it. The line cluster = "web" is put
+// before the text, which therefore begins on line 2. The simulated host has the interfaces lo
+// (127.0.0.1), eth0 (10.58.4.1) and eth1 (10.58.5.1).
 type errorCase struct {
 	name, text string
 	want       []string
@@ -17,7 +18,7 @@ type errorCase struct {
 var errorCases = []errorCase{
 	{"a file with only the cluster is valid", "", nil},
 
-	// Settings and types.
+	// Unknown settings and wrong types.
 	{"an unknown setting that resembles another", `[gossip]
 intervall = '1s'`, []string{"3: unknown setting gossip.intervall: did you mean interval?"}},
 	{
@@ -83,7 +84,7 @@ address = 'x'`,
 	{"a list of strings for tables", "listen = [':80']", []string{"2: listen: element 1 is a " +
 		"string: use a table, { ... }"}},
 
-	// Durations.
+	// Errors in durations.
 	{"a bare number", `[gossip]
 interval = 5`, []string{`3: gossip.interval is 5 without a unit: use "5s" for seconds`}},
 	{"a bare fraction", `[gossip]
@@ -104,7 +105,7 @@ response_head = '25h'`, []string{"3: proxy.response_head is 25h: use a duration 
 	{"negative", `[proxy]
 drain = '-1s'`, []string{"3: proxy.drain is -1s: use a duration from 0s to 1h"}},
 
-	// Node.
+	// Errors in [node].
 	{"an address without port", `[node]
 address = '10.58.4.1'`, []string{`3: node.address: "10.58.4.1" has no port: ` +
 		`use address:port, such as "10.58.4.1:80"`}},
@@ -142,7 +143,7 @@ address = ':80'`,
 	{"a relative state_dir", `[node]
 state_dir = 'state'`, []string{`3: node.state_dir is "state": use an absolute path`}},
 
-	// Templates.
+	// Errors in address templates.
 	{
 		"a template that matches nothing", `[node]
 address = '{{ GetAllInterfaces | include "network" "10.77.0.0/16" | attr "address" }}:80'`,
@@ -188,7 +189,7 @@ accept = ['10.1.1.1', '{{ GetAllInterfaces | include "name" "wlan" | join "strin
 			"this host has lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 
-	// Gossip.
+	// Errors in [gossip].
 	{
 		"send alone", `[gossip]
 send = ['239.255.221.20:4445']`,
@@ -254,7 +255,7 @@ source = 'fe80::1%eth0'`,
 			"use an address of this host, one of lo 127.0.0.1, eth0 10.58.4.1, eth1 10.58.5.1"},
 	},
 
-	// Serve and farm.
+	// Errors in [[serve]] and [[farm]].
 	{
 		"an empty serve table", `node.address = '10.58.4.1:80'
 [[serve]]`,
@@ -440,7 +441,7 @@ member = [
 		},
 	},
 
-	// Listen, status, log, proxy.
+	// Errors in [[listen]], [status], [log] and [proxy].
 	{
 		"listeners", `[[listen]]
 address = '10.9.9.9:80'
@@ -480,7 +481,7 @@ access = 'log'`, []string{`3: log.access is "log": use an absolute path, or "-" 
 trusted_proxies = ['a']`, []string{"3: proxy.trusted_proxies: " +
 		`"a" is not a CIDR network or an IP address: use a value such as "10.58.4.0/24"`}},
 
-	// TOML syntax variants.
+	// Errors must have the right line number in less common TOML syntax too.
 	{
 		"a string with lines that look like headers", `[node]
 name = '''
@@ -565,7 +566,8 @@ access = '-'
 
 func TestErrors(t *testing.T) { runErrorCases(t, errorCases) }
 
-// An empty expected line matches any line.
+// runErrorCases parses each case and compares the errors. An empty string among the expected errors
+// matches any error.
 func runErrorCases(t *testing.T, rows []errorCase) {
 	t.Helper()
 	for _, row := range rows {

@@ -31,7 +31,8 @@ func wrongStatuses() (all []string) {
 	return all
 }
 
-// For any accepted range, the set contains both ends and excludes their neighbors.
+// FuzzStatusRange checks that an accepted range such as "200-299" includes its first and last
+// status, and excludes the statuses just outside.
 func FuzzStatusRange(f *testing.F) {
 	for _, s := range []string{"200-299", "401", "599-600", "299-200", "200-200-200", "-", "２００", "0200", "+200", ""} {
 		f.Add(s)

@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// The text begins on line 2, as in the other error tests.
+// In the expected errors, line numbers start at 2, because the test puts one line before each text.
 func TestFarmErrors(t *testing.T) {
 	runErrorCases(t, []errorCase{
 		{
@@ -414,7 +414,8 @@ to = 'http://web/app/'`,
 	}
 }
 
-// testWarnings compares the warnings about a text that begins on line 2.
+// testWarnings checks the warnings for a configuration text. One line is put before the text, so
+// its line numbers start at 2.
 func testWarnings(t *testing.T, text string, want []string) {
 	t.Helper()
 	c := good(t, "cluster = 'web'\n"+text, host("10.58.4.1/24"), WithAdvice())

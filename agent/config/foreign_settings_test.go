@@ -21,8 +21,8 @@ func settingNames() map[string]string {
 
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
-// Each hint for another proxy's directives needs rows with one of those directives, and together
-// these rows must name the settings that the hint recommends.
+// When a user writes an nginx or HAProxy directive, the error has a hint that names the equivalent
+// settings. The tables in nginx-haproxy.md must recommend the same settings as each hint.
 func TestEquivalentsPageCoversHints(t *testing.T) {
 	rows := map[string]string{} // by hint
 	for row := range strings.Lines(page(t, "nginx-haproxy.md")) {
@@ -48,7 +48,8 @@ func TestEquivalentsPageCoversHints(t *testing.T) {
 			continue
 		}
 		for _, m := range recommended.FindAllStringSubmatch(f.instead, -1) {
-			// The example at the top of the page shows the url of a member.
+			// Skip the setting url, which the page explains in its opening example instead of a
+			// table.
 			if name := m[1]; isSetting[name] && name != "url" && !strings.Contains(text, name+"`") {
 				t.Errorf("the hint %q recommends %s, but these rows do not:\n%s", f.instead, name, text)
 			}

@@ -159,14 +159,15 @@ func TestTooManyPeers(t *testing.T) {
 		"the maximum is 1024; use DNS names with several addresses",
 		5+gossip.MaxPeers)}
 	got := found(t, text+"]", dual())
-	// The TOML library does not report line numbers in lists this long.
+	// Compare the errors without their line numbers, which the TOML library does not report for
+	// such long lists.
 	if len(got) != 1 || got[0][strings.Index(got[0], ":"):] != want[0][strings.Index(want[0], ":"):] {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// The test checks the source address of beats whose destination is in another address family than
-// node.address.
+// If beats go to an IPv6 address but node.address is IPv4, or the reverse, the agent needs a source
+// address of the right family. The configuration is valid only if one can be found.
 func TestSourceAddressFamilies(t *testing.T) {
 	const text = "cluster = 'web'\nnode.address = '%s'\ngossip.accept = ['10.0.0.0/8', 'fd00::/8']\ngossip.send = ['%s']\n%s"
 	const to4, to6 = "239.255.221.20:4445", "[ff05::db8:4445]:4445"

@@ -55,7 +55,7 @@ func TestAgentCheck(t *testing.T) {
 	}
 }
 
-// An announce-only agent may announce to Apache or HAProxy alone.
+// An announce-only agent is valid without gossip if it reports to Apache or HAProxy instead.
 func TestAnnounceToApacheOrHAProxyOnly(t *testing.T) {
 	const sends = "there is no gossip.send and no gossip.peers, so beats have no destination: " +
 		`set [gossip] send = ["239.255.221.20:4445,1"]`

@@ -16,7 +16,8 @@ import (
 	"backhand/candidacy"
 )
 
-// randomTables returns whole top-level tables. With mistakes, some have errors or conflict.
+// randomTables returns the texts of random top-level TOML tables. If mistakes is true, some tables
+// have errors or conflict with each other.
 func randomTables(r *rand.Rand, mistakes bool) []string {
 	pick := func(list ...string) string { return list[r.IntN(len(list))] }
 	mistake := func(list ...string) string {
@@ -48,8 +49,8 @@ func randomTables(r *rand.Rand, mistakes bool) []string {
 	return tables
 }
 
-// splitAtRandom distributes tables over files. It also returns, for each position in them, the line
-// in the text that consists of includingFile and all tables.
+// splitAtRandom distributes the tables randomly over main.toml and included files. wholeLine maps
+// each "file:line" position to the line number that it would have if everything were in one file.
 func splitAtRandom(r *rand.Rand, tables []string) (all files, wholeLine map[string]int) {
 	all, wholeLine = files{}, map[string]int{}
 	name, n := "main.toml", 0
@@ -77,7 +78,8 @@ func splitAtRandom(r *rand.Rand, tables []string) (all files, wholeLine map[stri
 
 var positionInMessage = regexp.MustCompile(`(?:main|conf\.d/\d+)\.toml:\d+|line \d+`)
 
-// asInWholeFile rewrites the positions in a message about split files.
+// asInWholeFile replaces each "file:line" position in an error message by the position that it
+// would have if the configuration were a single file.
 func asInWholeFile(message string, wholeLine map[string]int) string {
 	file, _, _ := strings.Cut(message, ":")
 	message, _, _ = strings.Cut(message, "; the other is in ")

@@ -21,7 +21,8 @@ const includingFile = "cluster = 'web'\ninclude = ['conf.d/*.toml']\n"
 // files maps file names to their contents.
 type files map[string]string
 
-// parse parses main.toml on a host that has only these files, and an empty conf.d if need be.
+// parse parses main.toml on a simulated host that has only these files. The directory conf.d always
+// exists.
 func (all files) parse(opts ...Option) (*Config, error) {
 	fsys := fstest.MapFS{"conf.d": {Mode: fs.ModeDir}}
 	for name, text := range all {

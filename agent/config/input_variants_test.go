@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// proper is a configuration without warnings, in the manual's style.
+// proper is a valid configuration that causes no warnings and is formatted like the manual's
+// examples.
 const proper = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
@@ -59,7 +60,8 @@ tunnel_idle = "24h"
 via = true
 `
 
-// parseTyped parses proper and the files that it names, after applying a user's edits to them.
+// parseTyped applies change to the configuration text in the constant proper and to the files that
+// it refers to, and parses the result.
 func parseTyped(change func(string) string) (*Config, error) {
 	env := host("10.58.4.1/24")
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {

@@ -30,7 +30,8 @@ func parseOnHost(t *testing.T, text string) (*Config, error) {
 	return Parse("f", []byte("cluster = 'c'\n"+text), env, candidacy.Builtin())
 }
 
-// Allocations stand in for time, which a test cannot measure on a busy machine.
+// The cost of loading must grow linearly with the size of the file. The test counts allocations,
+// because timings are unreliable on a busy machine.
 func TestLoadingAllocatesLinearly(t *testing.T) {
 	for name, parts := range map[string][3]string{
 		"long list": {"[[route]]\nanswer = 404\nhost = [\n", "'h@.test',\n", "]"},

@@ -22,7 +22,8 @@ func TestMultiLineListElements(t *testing.T) {
 	}
 }
 
-// Each of these is very slow if the parser rescans the whole text for each line.
+// Large files must parse quickly. Each of these inputs would be very slow if the parser rescanned
+// the whole text for every line.
 func TestLargeFilesParseInBoundedTime(t *testing.T) {
 	var keys strings.Builder
 	for i := range 6000 {

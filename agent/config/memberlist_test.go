@@ -119,7 +119,7 @@ func TestMemberlistErrors(t *testing.T) {
 	}
 }
 
-// seeds returns the given number of seeds as list elements.
+// seeds returns n memberlist seed addresses, formatted as the elements of a TOML array.
 func seeds(n int) string {
 	var all []string
 	for i := range n {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 )
 
-// onHost returns an Env with these addresses: "eth0 10.58.4.1/24".
+// onHost returns an Env with the given addresses, each in the form "eth0 10.58.4.1/24".
 func onHost(addrs ...string) Env {
 	e := host()
 	for _, a := range addrs {

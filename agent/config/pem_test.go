@@ -61,7 +61,7 @@ func TestCertificateFileVariants(t *testing.T) {
 	}
 }
 
-// A complete block is found regardless of the lines before it.
+// FuzzPEM checks that a complete PEM block is found, whatever text precedes it.
 func FuzzPEM(f *testing.F) {
 	f.Add("-----BEGIN A-----\n", []byte("\xff\xff\xff"))
 	f.Fuzz(func(t *testing.T, before string, data []byte) {

@@ -11,7 +11,8 @@ import (
 	"backhand/candidacy"
 )
 
-// everyTable makes the parser look up every setting. It sets nothing that changes a default.
+// everyTable is a configuration that contains every table, so that parsing it looks up every
+// setting. It changes no default.
 const everyTable = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
@@ -29,8 +30,9 @@ address = "10.58.4.1:80"
 // referenceRow is the description of one setting in configuration.md.
 type referenceRow struct{ kind, def string }
 
-// reference returns the rows of configuration.md and the parser's defaults, both by full setting
-// name. A TOML table that has only a heading gets an empty row. A zero default is "".
+// reference returns the rows of the tables in configuration.md and the parser's actual defaults.
+// Both maps are keyed by the full setting name. A TOML table that the page mentions only in a
+// heading has an empty row, and a default that is a zero value is "".
 func reference(t *testing.T) (rows map[string]referenceRow, defaults map[string]string) {
 	t.Helper()
 	top := document.Read("every table", []byte(everyTable), nil)
@@ -84,8 +86,9 @@ func cutKey(full string) (table, key string) {
 	return full[:max(i, 0)], full[i+1:]
 }
 
-// A fixed default is written as a TOML value in backquotes. Any other, such as "none" or "the host
-// name", is written in words.
+// configuration.md must list every setting with its correct default. The page writes a fixed
+// default as a TOML value in backquotes, and describes other defaults in words, such as "the host
+// name".
 func TestReferenceListsEverySettingWithItsDefault(t *testing.T) {
 	// These defaults depend on the host or on another setting.
 	computed := []string{

@@ -192,7 +192,8 @@ to = '`+row.to+`'
 	}
 }
 
-// The configuration alone does not show whether a dotted name is a farm of other nodes or a host.
+// A name with a dot in route.to could be a host or a farm that other nodes serve. The agent treats
+// it as a host, and must warn when that is ambiguous.
 func TestAmbiguousRewriteHost(t *testing.T) {
 	const head = "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\naccept = ['10.58.4.0/24']\n" +
 		"[[listen]]\naddress = '127.0.0.1:80'\n"

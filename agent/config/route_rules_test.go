@@ -10,7 +10,8 @@ import (
 	"backhand/candidacy"
 )
 
-// withRoute parses a configuration whose first route, from line 3 on, is the given text.
+// withRoute parses a configuration whose first [[route]] table has the given settings, starting on
+// line 3.
 func withRoute(t *testing.T, text string, opts ...Option) (*Config, error) {
 	text = "cluster = 'c'\n[[route]]\n" + text + "\n[[farm]]\nname = 'web'\nmember = [{ name = 'a', url = 'http://10.58.4.9' }]\n[[listen]]\naddress = ':80'\n"
 	return Parse("f", []byte(text), withAnyFile(t, host("10.58.4.1/24")), candidacy.Builtin(), opts...)
@@ -121,7 +122,7 @@ func TestResponseRuleBesideVirtualHostWarns(t *testing.T) {
 			t.Errorf("got warnings %q, want %q", c.Warnings, want)
 		}
 	}
-	// An empty table is a rule without any effect.
+	// An empty error_pages table is valid, although it has no effect.
 	if _, err := withRoute(t, "path = '/a'\nerror_pages = {}"+virtualHost); err != nil {
 		t.Error(err)
 	}

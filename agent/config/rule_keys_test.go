@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// The table of rule kinds is not exported, so this test reads its source.
+// This package's lists of route settings must match the table of rule kinds in package proxy. That
+// table is not exported, so the test reads its source file.
 func TestKeyListsMatchTheRuleKindsOfTheProxy(t *testing.T) {
 	source, err := os.ReadFile("../../proxy/rule_kinds.go")
 	if err != nil {

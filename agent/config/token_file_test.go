@@ -19,7 +19,7 @@ import (
 // secretToken must not appear in any error.
 const secretToken = "s3cr3t-0123456789abcdef"
 
-// withTokenFile adds the token file /t to a host.
+// withTokenFile returns an Env that has the token file /t, with the given contents and permissions.
 func withTokenFile(text string, mode fs.FileMode) Env {
 	e := host("10.58.4.1/24")
 	e.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {
@@ -45,7 +45,7 @@ func TestTokenFile(t *testing.T) {
 		token("deploy", secretToken, "status", "update"),
 		token("watch", "x"+secretToken, "status"),
 		token("boss", "y"+secretToken, "balance", "status", "update", "mirror"),
-		// a second token with the same name, for rotation
+		// Two tokens may have the same name, so that a token can be rotated.
 		token("deploy", "z"+secretToken, "balance", "mirror"),
 	}
 	if d := cmp.Diff(want, got.Tokens); d != "" || got.TokenFile != "/t" {

@@ -286,7 +286,8 @@ farm = 'a'`,
 	}
 }
 
-// A running agent knows how busy the cluster is, so it does not need this warning at startup.
+// The warning that a chain may send all requests to one member appears only when advice is
+// requested. It is not needed at startup, because a running agent can measure the problem.
 func TestHerdWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"
@@ -303,7 +304,8 @@ address = "127.0.0.1:80"`, host(), ForRun())
 	}
 }
 
-// Such a capacity is correct on many hosts, so the agent does not warn about it at every start.
+// The warning about a high capacity appears only when advice is requested. Such a value is correct
+// on many hosts, so the agent must not warn about it at every start.
 func TestCapacityWarningRequiresAdvice(t *testing.T) {
 	c := good(t, `cluster = "web"
 node.address = "127.0.0.1:80"

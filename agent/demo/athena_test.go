@@ -49,8 +49,8 @@ func fetch(url string) (string, error) {
 	return string(body), err
 }
 
-// chosen returns the sorted names of the servers that handle ten requests, and of those that the
-// last agent returns for ten queries.
+// chosen sends ten proxied requests and ten balance queries. It returns how often each server
+// handled a request, and how often each was returned by a query.
 func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	servers, asked = map[string]int{}, map[string]int{}
 	balance := c.athenaURL(len(demoNodes)-1) + "/balance?" + reportsFarm
@@ -76,7 +76,7 @@ func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	return servers, asked, nil
 }
 
-// goesTo waits until requests and queries go to exactly these servers.
+// goesTo waits until both proxied requests and balance queries go to exactly the given servers.
 func (c *cluster) goesTo(t *testing.T, want ...string) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -114,7 +114,8 @@ func TestDemoFollowsPushedStatisticsAndStates(t *testing.T) {
 	c.goesTo(t, "app01")
 }
 
-// Between two pushes, the members differ only in their outstanding assignments.
+// A burst of balance queries must be spread evenly. The servers push no new statistics meanwhile,
+// so the agent has to count how often it has chosen each one.
 func TestDemoSpreadsABurstOfQueries(t *testing.T) {
 	c := running(t)
 	c.goesTo(t, "app01", "app02")

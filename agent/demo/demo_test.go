@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// untilServed stops the demo once it has printed which servers handled requests.
+// untilServed is an output buffer that stops the demo once the demo has printed which servers
+// handled requests.
 type untilServed struct {
 	bytes.Buffer
 	stop func()
@@ -55,7 +56,7 @@ func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
 		{[]string{"www1", "www2"}, minRequests - 1, false},
 		{[]string{"www1", "www2", "www3"}, minRequests, false},
 		{nil, minRequests, true}, // all failed
-		// a server without an agent is not a node
+		// app01 and app02 run no agent, so they do not count as nodes.
 		{[]string{"www1", "www2", "app01", "app02"}, minRequests, true},
 		{[]string{"www1", "www2", "www3", "app02"}, 4 * minRequests, true},
 		{[]string{"www1", "www2", "www3", "app02"}, 4*minRequests - 4, false}, // may be chance

@@ -63,9 +63,9 @@ func TestAthena09PhysicalThatIsOffOrDownOrOutIsNeverACandidate(t *testing.T) {
 	}
 }
 
-// mod_athena has no drain state, but it follows the same rules as the others. A draining server is
-// never a candidate, other agents learn of the state, the server keeps its sessions while it is in,
-// and setting on or off ends the state.
+// The drain state, which mod_athena lacks, follows the same rules as on and off. A draining server
+// is never a candidate for new requests, and other agents learn of the state. The server keeps its
+// sessions unless it is marked out. Setting it to on or off ends the drain.
 func TestDrainingPhysical(t *testing.T) {
 	l := twoFarms()
 	a, b := newStore(t, 1, l), newStore(t, 2, l)
@@ -101,7 +101,8 @@ func TestDrainingPhysical(t *testing.T) {
 	}
 }
 
-// If two agents get updates with the same version for one server, all agents agree on the winner.
+// If two agents accept conflicting updates with the same version for one server, all agents must
+// pick the same winner: off beats drain, and drain beats on.
 func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 	v := version{7, id(1)}
 	on, drain, off := state{version: v}, state{drain: true, version: v}, state{disabled: true, version: v}
@@ -114,7 +115,8 @@ func TestEqualVersionsPreferOffThenDrainThenOn(t *testing.T) {
 	}
 }
 
-// In/out changes automatically when updates stop. On/off and up/down never do.
+// A server that stops sending updates is automatically marked out. Its other two states, on/off and
+// up/down, never change automatically.
 func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.must(t, start, push("app01", "load", 1.0), say("physical app02 off, down: disk"), push("app02"))
@@ -140,7 +142,8 @@ func TestAthena10OnlyOutIsSetAutomatically(t *testing.T) {
 	}
 }
 
-// Both farms and static servers can have separate fallbacks for off and down.
+// A farm or a static server can have one fallback for when it is switched off, and another for when
+// it is down.
 func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	maintenance := &url.URL{Scheme: "https", Host: "maintenance.example.org"}
 	sorry := &url.URL{Scheme: "https", Host: "sorry.example.org"}
@@ -165,7 +168,7 @@ func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	}
 }
 
-// chosen selects a fallback as intended: off takes precedence over down.
+// chosen returns the fallback that applies in state s. Being off takes precedence over being down.
 func chosen(s node.Standing, f node.Forwards) node.Forward {
 	if s.Off {
 		return f.Off
@@ -202,8 +205,8 @@ func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 	}
 }
 
-// This is the receiving side of mirroring. A target that gets the source's data, including ages,
-// reaches the same state and computes in/out itself.
+// A mirror target that receives the source's states and statistics must end up in the same state as
+// the source. It works out from the ages of the statistics whether each server is in or out.
 func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	l := twoFarms()
 	first := newStore(t, 1, l)
@@ -211,7 +214,8 @@ func TestAthena19MirrorTargetMatchesSource(t *testing.T) {
 	first.must(t, start.Add(8*time.Second), push("app02", "load", 0.25, "sessions", 3.0))
 	now := start.Add(9 * time.Second)
 
-	// All its members have long been out.
+	// The second store started an hour ago and has had no updates, so all its members are marked
+	// out.
 	second := newStoreOf(t, Config{Self: id(2), Layout: l, Start: now.Add(-time.Hour)})
 	var updates []node.Update
 	for _, name := range []string{"app01", "app02"} {

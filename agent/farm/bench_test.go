@@ -24,8 +24,9 @@ func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	return s, all, updates
 }
 
-// BenchmarkThousandUpdates measures one second of a farm in which each of 1,000 static servers
-// pushes one update. The store applies the updates, fills ten snapshots and produces the notes.
+// BenchmarkThousandUpdates measures the work of one second in which each of 1,000 static servers
+// pushes one update. The store applies the updates, fills ten snapshots and encodes the gossip
+// messages.
 func BenchmarkThousandUpdates(b *testing.B) {
 	s, all, updates := thousand(b)
 	now, notes, bytes := start, 0, 0
@@ -52,7 +53,7 @@ func BenchmarkThousandUpdates(b *testing.B) {
 	b.ReportMetric(float64(bytes)/float64(max(notes, 1)), "bytes/note")
 }
 
-// BenchmarkUpdate measures one of these updates.
+// BenchmarkUpdate measures applying one update to a store with 1,000 static servers.
 func BenchmarkUpdate(b *testing.B) {
 	s, _, updates := thousand(b)
 	now := start
@@ -89,7 +90,7 @@ func BenchmarkFillAfterAll(b *testing.B) {
 	}
 }
 
-// BenchmarkHear measures receiving one note that is full of statistics.
+// BenchmarkHear measures receiving one gossip message that is full of statistics.
 func BenchmarkHear(b *testing.B) {
 	s, _, updates := thousand(b)
 	from := newStore(b, 2, manyPhysicals(1000))
@@ -105,8 +106,8 @@ func BenchmarkHear(b *testing.B) {
 	}
 }
 
-// BenchmarkNotes measures polling for notes 25 times per second, with 1,000 states and the
-// statistics of 1,000 static servers to repeat.
+// BenchmarkNotes measures asking the store for gossip messages to send, 25 times per second. The
+// store has the states and statistics of 1,000 static servers to resend.
 func BenchmarkNotes(b *testing.B) {
 	s, all, _ := thousand(b)
 	for i := range all {

@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// world simulates three agents with separate clocks, and the notes in transit between them.
+// world simulates three agents with separate clocks, and the gossip messages (notes) in transit
+// between them.
 type world struct {
 	stores []*Store
 	clocks []time.Duration // each agent's clock offset
@@ -47,7 +48,7 @@ func (w *world) pass(rt *rapid.T) {
 	w.now = w.now.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "ms")) * time.Millisecond)
 }
 
-// say applies an update to one agent.
+// say applies a random update to a random agent.
 func (w *world) say(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	u := node.Update{Name: "app01", Why: rapid.SampledFrom([]string{"", "a", "b"}).Draw(rt, "why")}
@@ -71,7 +72,8 @@ func (w *world) say(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// tell sends one agent's notes to the others, and may lose some.
+// tell sends a random agent's pending gossip messages to the other agents. Some messages may be
+// lost.
 func (w *world) tell(rt *rapid.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	notes, _ := w.stores[i].Notes(w.clock(i))
@@ -84,7 +86,8 @@ func (w *world) tell(rt *rapid.T) {
 	}
 }
 
-// arrive delivers a random note in transit, and may leave a duplicate for later.
+// arrive delivers a randomly chosen message that is in transit. The message may stay in transit to
+// be delivered again, which simulates duplication.
 func (w *world) arrive(rt *rapid.T, t *testing.T) {
 	if len(w.way) == 0 {
 		return
@@ -99,7 +102,7 @@ func (w *world) arrive(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// restart restarts one agent from its saved state.
+// restart restarts a random agent from its saved state.
 func (w *world) restart(rt *rapid.T, t *testing.T) {
 	i := rapid.IntRange(0, 2).Draw(rt, "agent")
 	f := w.stores[i].snapshotStates()
@@ -113,8 +116,8 @@ func (w *world) restart(rt *rapid.T, t *testing.T) {
 	}
 }
 
-// Despite lost, duplicated and delayed notes, clock skew and restarts, all agents learn the newest
-// updates once they can communicate.
+// All agents must learn the newest updates once they can communicate, despite clock skew, restarts,
+// and lost, duplicated or delayed messages.
 func TestAgentsConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(rt, t)
@@ -146,7 +149,7 @@ func (w *world) neverAhead(rt *rapid.T) {
 	}
 }
 
-// settle lets the agents communicate for one repeat cycle.
+// settle lets the agents communicate for ten seconds, long enough for each to resend all its data.
 func (w *world) settle(t *testing.T) {
 	for end := w.now.Add(10 * time.Second); w.now.Before(end); w.now = w.now.Add(minSendInterval) {
 		for i, from := range w.stores {
@@ -183,7 +186,8 @@ func (w *world) text(of func(key) state) (text string) {
 	return text
 }
 
-// Forged states can have equal versions. All agents must still agree on their order.
+// Two different states can have the same version if one is forged. newerThan must still order them
+// consistently, so that all agents pick the same one.
 func TestStatesWithEqualVersionsAreOrdered(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		draw := func(label string) state {

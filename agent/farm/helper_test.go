@@ -74,7 +74,8 @@ func push(name string, pairs ...any) node.Update {
 	return node.Update{Name: name, Stats: stats(pairs...)}
 }
 
-// say parses an update such as "physical app01 off, up: on fire".
+// say returns the update described by a text such as "physical app01 off, up: on fire". The part
+// after the colon is the reason.
 func say(text string) (u node.Update) {
 	text, u.Why, _ = strings.Cut(text, ": ")
 	words := strings.Fields(strings.ReplaceAll(text, ",", ""))
@@ -101,7 +102,8 @@ func (s *Store) filled(farm, name string, now time.Time) node.Physical {
 	return p[0]
 }
 
-// stands formats a static server's state, such as "off up in: on fire".
+// stands returns a static server's three states and the reason for them, such as "off up in: on
+// fire".
 func (s *Store) stands(farm, name string, now time.Time) string {
 	return words(s.filled(farm, name, now).Standing)
 }
@@ -134,7 +136,8 @@ func woken(c <-chan struct{}) bool {
 	}
 }
 
-// exchange passes notes between the stores for the given duration and returns the end time.
+// exchange lets the stores exchange gossip messages for the given duration of simulated time, and
+// returns the time at the end.
 func exchange(t testing.TB, now time.Time, long time.Duration, stores ...*Store) time.Time {
 	t.Helper()
 	for end := now.Add(long); now.Before(end); now = now.Add(minSendInterval) {

@@ -14,8 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// arrived returns mirrored data as a target sees it if its clock is ahead, or delivery is delayed,
-// by the given duration. Times are transmitted as ages.
+// arrived returns a copy of the mirrored data with all timestamps moved forward by the given
+// duration. Mirroring sends ages instead of timestamps, so this is what a target sees if its clock
+// is ahead or the delivery is delayed.
 func arrived(said []node.Said, later time.Duration) []node.Said {
 	all := slices.Clone(said)
 	for i := range all {
@@ -40,7 +41,8 @@ func arrived(said []node.Said, later time.Duration) []node.Said {
 
 const mirroredBy = "10.58.4.2"
 
-// mirrorTo mirrors the whole store to another one and returns the differences.
+// mirrorTo mirrors all data of s to another store, and returns the differences that the receiving
+// store reports.
 func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 	t.Helper()
 	said, _ := s.Said(0)
@@ -111,7 +113,8 @@ func TestMirrorFollowsSource(t *testing.T) {
 	}
 }
 
-// The target computes in/out from the ages that it receives.
+// Mirrored statistics keep their age, so that the target can decide for itself whether a server's
+// updates are overdue.
 func TestMirroredStatisticsKeepTheirAge(t *testing.T) {
 	a := newStore(t, 1, twoFarms())
 	b := newStoreOf(t, Config{Self: id(2), Layout: twoFarms(), Start: start.Add(-time.Hour)})
@@ -204,8 +207,8 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 	}
 }
 
-// Mirrored data reaches all agents in the target's cluster. They mirror back only states, which the
-// source already has.
+// Data that is mirrored to one agent must reach all agents in its cluster. If these agents mirror
+// back to the source, they must send only states and no statistics.
 func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 	a, b1, b2 := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms()), newStore(t, 3, twoFarms())
 	a.must(t, start, say("physical app01 off: disks"), push("app02", "load", 2.0))
@@ -294,7 +297,8 @@ func TestMutualMirroringConverges(t *testing.T) {
 			said, next := from.Said(marks[from])
 			left := clock(from)
 			now = now.Add(time.Duration(rapid.IntRange(0, 5000).Draw(rt, "way, ms")) * time.Millisecond)
-			// Ages are relative to the time of sending.
+			// Shift the timestamps by the delay and the clock skew, because mirroring sends ages
+			// instead of absolute times.
 			if _, _, err := to.Mirror(mirroredBy, arrived(said, clock(to).Sub(left)), clock(to)); err != nil {
 				t.Fatal(err)
 			}

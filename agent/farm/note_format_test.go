@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// noteOf returns a note with these records.
+// noteOf returns a gossip message (a note) that consists of the given encoded records.
 func noteOf(records ...[]byte) []byte {
 	return slices.Concat(append([][]byte{{noteVersion}}, records...)...)
 }
@@ -32,7 +32,8 @@ func sampleStats() statsRecord {
 	}}
 }
 
-// The encoding is a contract with other versions. Changing it requires a new record kind.
+// The encoding of gossip messages must not change, because agents of other versions read them. A
+// different format needs a new record kind.
 func TestNoteEncoding(t *testing.T) {
 	state, stats := sampleState(), sampleStats()
 	pushed, n := appendStats(nil, &stats, start)
@@ -228,8 +229,8 @@ func TestReceivedStatisticsAreBounded(t *testing.T) {
 	}
 }
 
-// FuzzHear checks that the store applies only valid data from any input, and that another store
-// accepts the notes that it then sends.
+// FuzzHear passes arbitrary gossip messages to a store. The store must apply only valid data, and
+// another store must accept the messages that it sends afterwards.
 func FuzzHear(f *testing.F) {
 	state, stats := sampleState(), sampleStats()
 	pushed, _ := appendStats(nil, &stats, start)

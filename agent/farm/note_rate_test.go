@@ -64,7 +64,7 @@ func TestRepeatRateIsSharedByAllAgents(t *testing.T) {
 	}
 }
 
-// However low the rate limit is, every state and statistic is eventually repeated.
+// The store resends every state and statistic eventually, however low its rate limit is.
 func TestRepeatsCoverStatesAndStatistics(t *testing.T) {
 	for _, copies := range []int{1, 400, 1000} {
 		for _, ahead := range []time.Duration{-time.Second, 0, 500 * time.Millisecond} {

@@ -87,7 +87,8 @@ func TestReceivedChangesAreNotResentImmediately(t *testing.T) {
 	}
 }
 
-// Even if the caller polls after each change, changes are batched into datagrams, and none is late.
+// Changes in quick succession are batched into few datagrams, even if the caller polls after each
+// change. No change may be sent late.
 func TestConsecutiveChangesAreBatched(t *testing.T) {
 	l := manyPhysicals(1000)
 	from, to := newStore(t, 1, l), newStore(t, 2, l)
@@ -192,7 +193,8 @@ func TestManyChangesTakeFewDatagrams(t *testing.T) {
 	}
 }
 
-// An agent that missed all notes catches up from the repeats.
+// An agent that missed all gossip messages catches up, because the sender periodically resends its
+// data.
 func TestRepeats(t *testing.T) {
 	reason := strings.Repeat("r", node.MaxWhy)
 	for name, tc := range map[string]struct {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// After a one-minute stall, the agent neither expires members whose statistics were due meanwhile
-// nor revives members that were already out.
+// If the agent itself is paused for a minute, it must not mark members as out because their
+// statistics were due during the pause. Members that were already out must stay out.
 func TestStallDoesNotExpireMembers(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	before := start.Add(15 * time.Second)

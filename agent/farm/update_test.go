@@ -11,7 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// numbered returns a statistic for each of these numbers.
+// numbered returns a statistic named "n000", "n001" and so on for each number in the range [from,
+// to).
 func numbered(from, to int) (all []node.Stat) {
 	for i := from; i < to; i++ {
 		all = append(all, node.Stat{Name: fmt.Sprintf("n%03d", i), Value: float64(i)})

@@ -46,7 +46,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// A shortened run of herd.toml with 10 fronts: the classic chain herds, and auto does not.
+// With 10 load balancers, the classic mod_backhand chain makes them all choose the same members,
+// and auto does not. The test is a shortened run of herd.toml.
 func TestAutoAvoidsHerding(t *testing.T) {
 	lab.Long(t)
 	text, err := os.ReadFile("../../contrib/examples/herd.toml")

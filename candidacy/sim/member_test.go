@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// startSimulation returns a simulation of the scenario's first task, ready for step.
+// startSimulation parses a scenario and returns a simulation of its first task. The caller advances
+// the simulation by calling its step method.
 func startSimulation(t *testing.T, text string) *simulation {
 	s := scenario(t, text)
 	task := s.tasks()[0]
@@ -44,7 +45,8 @@ arrivals.load = 0.85
 	}
 }
 
-// In an overload, agents queue requests only for chains. A crash ends the queued requests too.
+// An overloaded member queues requests if the policy is a backhand chain, but not if it simulates
+// another load balancer. When the member crashes, its queued requests must end too.
 func TestOverloadProtectionQueuesRequests(t *testing.T) {
 	for policy, wantQueue := range map[string]bool{"chain = ['auto']": true, "rival = 'jsq'": false} {
 		sim := startSimulation(t, `

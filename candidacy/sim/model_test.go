@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The origin uses one clock for all requests. Each must still finish when it would with its own.
+// Requests that compete for the slots of a simulated origin must finish at the expected times, both
+// when they share the slots and when they wait in a queue.
 func TestOriginSharesItsSlots(t *testing.T) {
 	const second = int64(time.Second)
 	for _, c := range []struct {
@@ -61,7 +62,7 @@ func TestOriginThatSlowsDown(t *testing.T) {
 	}
 }
 
-// The queues return the same order as a sorted list.
+// The simulator's queues must return their items in the same order as a sorted list.
 func TestQueues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var q eventHeap
@@ -141,7 +142,8 @@ func TestHistogram(t *testing.T) {
 	}
 }
 
-// Each step of a varying rate produces the expected number of requests.
+// When the arrival rate changes over time, each period must produce the expected number of
+// requests.
 func TestRatesThatChange(t *testing.T) {
 	c := arrivalProcess{rates: []float64{1000, 0, 3000}, stepLength: int64(time.Second), rng: newRandStream(1, 1), nextServiceTime: func() float64 { return 1 }}
 	var counts [6]int

@@ -56,7 +56,8 @@ func TestMatchesQueueingTheory(t *testing.T) {
 		about float64
 	}{
 		{"random over M/M/1, shared", plainScenario(300, 1, 0.7, "random"), false, Exponential, 50 / 0.3, 0, 0.05},
-		// In M/M/1 with FIFO, the time in the system is exponentially distributed too.
+		// In an M/M/1 queue with FIFO order, the response time is exponentially distributed, which
+		// gives the expected percentile.
 		{"random over M/M/1, first in, first out", plainScenario(300, 1, 0.7, "random"), true, Exponential, 50 / 0.3, 50 / 0.3 * math.Log(100), 0.05},
 		{"random over M/M/4, shared", plainScenario(100, 4, 0.85, "random"), false, Exponential, 50 * four, 0, 0.05},
 		{"random over M/M/4, first in, first out", plainScenario(100, 4, 0.85, "random"), true, Exponential, 50 * four, 0, 0.05},
@@ -66,8 +67,8 @@ func TestMatchesQueueingTheory(t *testing.T) {
 		{"random over M/D/1, first in, first out", plainScenario(300, 1, 0.7, "random"), true, Constant, 50 * (1 + 0.7/0.6), 0, 0.05},
 		// One member with 20 slots is an M/M/20 queue.
 		{"one queue for all slots", plainScenario(1, 20, 0.8, "jsq"), true, Exponential, 50 * twenty, 0, 0.05},
-		// Mitzenmacher's fixed point for two choices at 90 %: the sum over i of 0.9^(2^i - 2) times
-		// the service time.
+		// The expected time is from Mitzenmacher's "power of two choices" model. At 90% load, it is
+		// the service time multiplied by the sum of 0.9^(2^i - 2) over all i.
 		{"two choices with exact queue lengths", plainScenario(400, 1, 0.9, "two-choices"), true, Exponential, 50 * twoChoicesTime(0.9), 0, 0.05},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -64,7 +64,8 @@ at      = "4s"
 for     = "2s"
 `
 
-// withAll returns the scenario all with a policy for every rival and each of the given chains.
+// withAll returns the scenario in the constant named all, with policies added: one for each
+// simulated rival load balancer and one for each of the given chains.
 func withAll(t *testing.T, chains ...string) *Scenario {
 	t.Helper()
 	text := all
@@ -114,7 +115,7 @@ func TestRunIsDeterministic(t *testing.T) {
 	}
 }
 
-// No kind of failure loses a request or counts it twice.
+// Every simulated request must be counted exactly once, whatever kind of failure occurs.
 func TestEveryRequestEndsOnce(t *testing.T) {
 	s := withAll(t, `"auto"`)
 	s.Seeds = []uint64{1}
@@ -205,7 +206,8 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// With orElse, members refuse requests, and more fronts cause more refusals.
+// If the chain includes orElse, busy members refuse requests. The number of refusals must grow with
+// the number of load balancers.
 func TestRefusals(t *testing.T) {
 	lab.Long(t)
 	rep := runScenario(t, scenario(t, `

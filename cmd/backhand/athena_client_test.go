@@ -188,8 +188,9 @@ func paints(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// named starts a TLS server with httptest's certificate, in which name replaces example.com. Both
-// must have the same length. The signature becomes invalid, but clients check the name first.
+// named starts a TLS server that uses httptest's certificate with "example.com" overwritten by
+// name, which must have the same length. This invalidates the signature, but clients check the name
+// before the signature.
 func named(t *testing.T, name string) string {
 	t.Helper()
 	original := httptest.NewTLSServer(http.NotFoundHandler())

@@ -12,8 +12,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// Each of three load balancers loses 20% of its datagrams. A ban is in force when the command has
-// succeeded, reaches a host that starts later, and is not revived by a host that missed the unban.
+// Bans must work although each of three load balancers loses 20% of its datagrams. A ban must be in
+// force as soon as the command succeeds, and must reach a host that starts later. A host that
+// missed an unban must not bring the ban back.
 func TestBansWithPacketLoss(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	fronts, client := newLossyFronts(t)
@@ -56,7 +57,8 @@ func TestBansWithPacketLoss(t *testing.T) {
 	absent := start(2)
 	waitForBanned(true, fronts...)
 
-	// Once the hosts have discovered each other, the command alone delivers the change.
+	// Wait until the hosts have discovered each other. From then on the command delivers each
+	// change directly, without relying on gossip.
 	lab.Eventually(t, time.Minute, func() error {
 		run(1, "unban", "--strict")
 		if err := checkBanned(false, fronts...); err != nil {

@@ -34,7 +34,8 @@ func (h *installed) bans() map[string]agent.Ban {
 	return byNetwork
 }
 
-// statusFor sends a request as a trusted proxy, with a User-Agent header that imitates log lines.
+// statusFor sends a request on behalf of the client address, as a trusted proxy would, and returns
+// the status. Its User-Agent header imitates log lines, which must not confuse fail2ban.
 func (h *installed) statusFor(client, target string) int {
 	req, err := http.NewRequestWithContext(h.t.Context(), http.MethodGet, h.url+target, nil)
 	h.must(err)
@@ -97,8 +98,8 @@ func TestBansSurviveUpgrade(t *testing.T) {
 	}
 }
 
-// startFail2ban runs a private server with the shipped files and one jail for the host's access
-// log.
+// startFail2ban starts a separate fail2ban server with this project's fail2ban files, and one jail
+// that watches the host's access log.
 func startFail2ban(h *installed, bantime string) (client func(args ...string), stop func()) {
 	dir := filepath.Join(h.dir, "fail2ban")
 	h.must(os.CopyFS(dir, os.DirFS("../../contrib/fail2ban")))

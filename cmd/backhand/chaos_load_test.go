@@ -197,7 +197,8 @@ func (c *chaosClient) ask(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// chaosReader waits until the request has been sent before it reports the end of the response.
+// chaosReader wraps a response body. It reports the end of the body only after the client has
+// finished sending the request.
 type chaosReader struct {
 	io.ReadCloser
 	wrote chan error

@@ -33,9 +33,10 @@ func TestChaosOriginProcess(t *testing.T) {
 	t.Fatal(http.ListenAndServe(addr, chaosHandler(os.Getenv(chaosLabel), log)))
 }
 
-// chaosHandler first logs each request, and then responds with checksums: X-Request for the request
-// as received and X-Content for the response body. "/long?n&id" returns n bytes. "/chunks?n&id"
-// does too, but without a length and with the checksum in a trailer.
+// chaosHandler returns a handler that logs each request and responds with two checksums: the header
+// X-Request covers the request as received, and X-Content covers the response body. The paths /long
+// and /chunks return as many bytes as the query asks for. /chunks omits Content-Length and sends
+// the checksum in a trailer.
 func chaosHandler(label string, log io.Writer) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := r.Header.Get("X-Id")
@@ -90,7 +91,8 @@ func chaosTalk(w http.ResponseWriter, label string) {
 	}
 }
 
-// chaosBody returns a body that differs between requests at every position.
+// chaosBody returns n bytes that repeat the request's ID, so that data from another request can be
+// detected anywhere in the body.
 func chaosBody(id string, n int) []byte {
 	line := "this is for request " + id + "\n"
 	b := []byte(strings.Repeat(line, n/len(line)+1))

@@ -230,8 +230,8 @@ func (s *chaosStory) during(at time.Time) string {
 	return was
 }
 
-// checkTunnels checks that upgraded connections are still alive, unless they pass through a killed
-// process or a cut network.
+// checkTunnels checks that the upgraded connections to the origin named by alive are still
+// exchanging data.
 func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
 	c.t.Helper()
 	through := 0
@@ -256,9 +256,9 @@ func (c *chaos) checkTunnels(tunnels []*chaosTunnel, alive string) {
 	}
 }
 
-// checkResults fails for each response that belongs to another request or wrongly looks complete,
-// and for each unexpected failure. Requests that the retry budget kept from being retried are
-// counted separately, because that is its purpose.
+// checkResults fails the test for each unexpected failure, and for each response that belongs to
+// another request or is truncated without an error. Requests that failed only because the retry
+// budget was used up are counted separately, because that is intended.
 func (c *chaos) checkResults(story *chaosStory, results []chaosResult) {
 	c.t.Helper()
 	counts, log := map[string]int{}, c.frontLog()
@@ -300,8 +300,8 @@ type chaosLine struct {
 	Status, Attempts, Refusals    int
 }
 
-// overBudget reports whether only the retry budget prevented a retry: one member was tried and did
-// not respond.
+// overBudget reports whether the request would have been retried if the retry budget had allowed
+// it. That is the case if only one member was tried, and it did not respond.
 func (l chaosLine) overBudget() bool {
 	return l.Attempts == 1 && (l.Reason == "silent" || l.Reason == "timeout" || l.Reason == "closed")
 }
@@ -323,7 +323,8 @@ func (c *chaos) frontLog() map[string]chaosLine {
 	return lines
 }
 
-// checkRuns fails for each non-idempotent request that ran twice.
+// checkRuns fails the test for each non-idempotent request that the origins received more than
+// once.
 func (c *chaos) checkRuns(results []chaosResult) {
 	c.t.Helper()
 	text, err := os.ReadFile(c.log)

@@ -48,15 +48,15 @@ func writeBrowserCertificate(t *testing.T, file string, names ...string) *x509.C
 
 // browserSetup describes a Chromium that can reach only the sites of one test.
 type browserSetup struct {
-	// trust lists certificates of which one must be in a server's chain. An intermediate CA's also
-	// covers renewals.
+	// trust lists the certificates that the browser trusts. A server's chain must contain one of
+	// them. Listing an intermediate CA also covers renewed certificates.
 	trust []*x509.Certificate
 	// hosts maps host names or patterns, such as *.example.com, to an IP address with an optional
 	// port.
 	hosts map[string]string
 	// quic lists the origins, as host:port, for which Chromium uses HTTP/3 from the first request.
-	// It follows Alt-Svc only for hosts that are listed here with some port, because their CA is not
-	// a public one.
+	// Because the test CA is not a public one, Chromium also ignores Alt-Svc for any host that is
+	// not listed here with some port.
 	quic []string
 }
 
@@ -107,7 +107,8 @@ func (s browserSetup) start(t *testing.T) browser {
 // startOn starts a Chromium on a lab host, with its debugging port at the given port there.
 func (s browserSetup) startOn(t *testing.T, host *lab.Host, port int, moreArgs ...string) browser {
 	t.Helper()
-	// Chromium's child processes may still write to the profile when t.TempDir would remove it.
+	// Avoid t.TempDir, whose cleanup would fail if Chromium's child processes were still writing to
+	// the profile.
 	dir, err := os.MkdirTemp("", "chromium")
 	if err != nil {
 		t.Fatal(err)

@@ -47,10 +47,11 @@ func startSeedCluster(t *testing.T) *seedCluster {
 		agents:  map[string]*lab.Process{}, files: map[string]string{},
 	}
 	c.origins = []*agenttest.Origin{
-		// This one sees the client's address in X-Forwarded-For.
+		// The first Apache has no extra settings, so it sees the client's address only in
+		// X-Forwarded-For.
 		agenttest.StartApache(t, c.members[0], site("")),
-		// These are the README's lines. mod_remoteip moves the address from the header to
-		// REMOTE_ADDR.
+		// The second Apache has the settings from the README, with which mod_remoteip moves the
+		// client's address from the header to REMOTE_ADDR.
 		agenttest.StartApache(t, c.members[1], site("RemoteIPHeader X-Forwarded-For\nRemoteIPInternalProxy 127.0.0.1\n")),
 		agenttest.StartNginx(t, c.members[2], site("set_real_ip_from 127.0.0.1;\nreal_ip_header X-Forwarded-For;\n")),
 	}
@@ -111,12 +112,12 @@ accept = ["10.58.4.0/24"]
 	c.agents[h.Name], c.files[h.Name] = p, file
 }
 
-// client returns a client on a host that has no agent.
+// client returns the lab host from which requests are sent. It runs no agent.
 func (c *seedCluster) client() *lab.Host { return c.visitor }
 
 func (c *seedCluster) url(path string) string { return "http://" + c.front.Addr.String() + path }
 
-// view returns the load balancer's view.
+// view returns the load balancer's view of the cluster, as shown on its status page.
 func (c *seedCluster) view(t *testing.T) (v status.View) {
 	t.Helper()
 	res, err := c.client().HTTPClient(t).Get(c.url("/backhand/view.json"))
@@ -153,7 +154,7 @@ func (c *seedCluster) waitFor(t *testing.T, want map[string]status.State) {
 	})
 }
 
-// load is a steady stream of requests with several methods, and their results.
+// loadRun sends a steady stream of requests with several methods, and collects their results.
 type loadRun struct {
 	mu      sync.Mutex
 	results []result
@@ -400,7 +401,8 @@ func (c *seedCluster) cable(t *testing.T) {
 	l.more(t, 100)
 	c.lab.Cut(victim.Number)
 	cut := time.Now()
-	// Allow for byAge 6, plus a beat in transit.
+	// "byAge 6" drops a member after six seconds of silence. Allow one more second for a beat in
+	// transit.
 	judged := cut.Add(7 * time.Second)
 	lab.Eventually(t, 10*time.Second, func() error {
 		if left := time.Until(judged); left > 0 {

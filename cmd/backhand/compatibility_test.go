@@ -22,8 +22,9 @@ import (
 	"backhand/status"
 )
 
-// TestReleasedAgentsInOneCluster runs a released agent and a current one that both serve the farm.
-// They must see each other, forward requests both ways, and notice when the other drains.
+// TestReleasedAgentsInOneCluster runs an agent from an earlier release and a current agent that
+// serve the same farm. They must see each other, forward requests both ways, and notice when the
+// other drains.
 func TestReleasedAgentsInOneCluster(t *testing.T) {
 	lab.Need(t)
 	t.Run("1.0", func(t *testing.T) { checkMixedCluster(t, agenttest.BuildReleased(t), "an unknown version") })
@@ -39,8 +40,8 @@ func buildRelease(t *testing.T, version string) string {
 	return filepath.Join(dir, "backhand")
 }
 
-// checkMixedCluster runs a released binary in a cluster with the current one, which must report
-// that binary's version as shownAs.
+// checkMixedCluster runs the binary of an earlier release in a cluster with the current one.
+// shownAs is the version that the current agent must report for the older one.
 func checkMixedCluster(t *testing.T, released, shownAs string) {
 	programs := map[string]string{"old": released, "new": agenttest.BuildAgent(t)}
 	keys := filepath.Join(t.TempDir(), "keys")
@@ -135,7 +136,7 @@ func (v *versioned) sees(t *testing.T, name string, want status.State) {
 	})
 }
 
-// isAnsweredBy waits until a request to the agent is served by the other's origin.
+// isAnsweredBy waits until a request to the agent is served by the origin with the given name.
 func (v *versioned) isAnsweredBy(t *testing.T, name string) {
 	t.Helper()
 	client := http.Client{Timeout: 5 * time.Second}
@@ -152,8 +153,8 @@ func (v *versioned) isAnsweredBy(t *testing.T, name string) {
 	})
 }
 
-// hasRulesFor gives the agent rules that the other version does not know. The other agent still
-// accepts the hop and just passes the header on.
+// hasRulesFor adds route rules that the other agent's version does not support. It checks that the
+// other agent still accepts forwarded requests, and passes on the header that a rule has added.
 func (v *versioned) hasRulesFor(t *testing.T, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
@@ -168,7 +169,8 @@ func (v *versioned) hasRulesFor(t *testing.T, other string) {
 	v.isAnsweredBy(t, other+"+GET")
 }
 
-// getsKeysAlone enables keys on only one host, although the agent's advice is to do so on all.
+// getsKeysAlone adds gossip keys to this agent's configuration only. It checks that the commands
+// warn that this would cut the agent off from the other one.
 func (v *versioned) getsKeysAlone(t *testing.T, keys, other string) {
 	t.Helper()
 	text, err := os.ReadFile(v.file)
@@ -216,8 +218,9 @@ func checkVersionFinding(t *testing.T, current *versioned, other string) {
 	})
 }
 
-// checkSplitIsIgnored overrides a split on the current agent. The released agent must be named in
-// the output, and must not count the resulting notes as malformed.
+// checkSplitIsIgnored runs "backhand split" on the current agent while the cluster has an older
+// agent without that feature. The output must name the older agent, which must not count the
+// resulting gossip messages as malformed.
 func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
 	t.Helper()
 	text, err := os.ReadFile(current.file)
@@ -236,7 +239,8 @@ func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
 		}
 		return nil
 	})
-	// Notes count as received, and follow at least once per second.
+	// Wait until the older agent has received several more datagrams. The messages about the split
+	// are sent at least once per second, so some will be among them.
 	var first uint64
 	lab.Eventually(t, 30*time.Second, func() error {
 		view, err := agent.NewClient(released.dir).View(t.Context())

@@ -31,8 +31,9 @@ const (
 	deployGrace   = 500 * time.Millisecond
 )
 
-// deployCluster is two load balancers and four members. A member's application is a handler in the
-// test that serves the version in its file, and fails while the file is empty.
+// deployCluster is two load balancers and four members. Each member's application is an HTTP
+// handler in the test process. It serves the version that is written in a file, and fails while
+// that file is empty.
 type deployCluster struct {
 	*seedCluster
 	fronts []*lab.Host
@@ -42,8 +43,8 @@ type deployCluster struct {
 	visits   int
 }
 
-// deployRoutes has no setting that hides a failed member. byAge is lenient because a busy machine
-// delays beats.
+// deployRoutes holds the load balancers' routes, which avoid settings that would hide a failed
+// member from the test. The byAge limit is high because a busy machine delays beats.
 const deployRoutes = `
 [[route]]
 path      = "/assets/"
@@ -229,8 +230,9 @@ func (c *deployCluster) fetch(client *http.Client, method string, front *lab.Hos
 	return string(body), nil
 }
 
-// deploy starts the command. Its program stops the application, runs script, and starts the
-// version. It fails if the program of another host is running.
+// deploy starts "backhand deploy" on a host. The program that it runs stops the application, runs
+// the given script, and starts the given version. That program fails if another host is being
+// deployed at the same time.
 func (c *deployCluster) deploy(h *lab.Host, version, script string, flags ...string) *lab.Process {
 	program := fmt.Sprintf("set -e; cd %q; mkdir lock; : >%q; sleep 0.2; %s; printf %s >%[2]q; rmdir lock",
 		c.dir, c.versionFile(h), script, version)
@@ -404,8 +406,8 @@ func (c *deployCluster) deployBrokenVersion() {
 }
 
 func (c *deployCluster) deployWithBadNetwork() {
-	// The load balancers still get beats from both sides, so each side sees a farm that it could
-	// deploy to.
+	// Cut one member off from the other members. The load balancers still get beats from all of
+	// them, so both sides of the partition see a farm that they could deploy to.
 	isolated := c.members[3]
 	for _, h := range c.members[:3] {
 		h.Shield(isolated.Addr)

@@ -22,8 +22,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// ward is a lab of three hosts. One runs doctor, and two run agents that have a key and a public
-// status page.
+// ward is a lab of three hosts. One runs "backhand doctor", and the other two run agents that have
+// a gossip key and a public status page.
 type ward struct {
 	dir     string
 	program string

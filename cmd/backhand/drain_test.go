@@ -68,7 +68,8 @@ func (s *obeying) start(i int, obey string) (a *agent.Agent, address string, sto
 	return a, address, stop
 }
 
-// try runs a command on a host. want must match its exit code, a space and its output.
+// try runs a command line on a host. It returns an error unless the string "<exit code> <output>"
+// matches want.
 func (s *obeying) try(host int, line, want string) error {
 	var out strings.Builder
 	code := run(s.t.Context(), strings.Fields(fmt.Sprintf("backhand %s --config %s/%d.toml", line, s.dir, host)), &out, &out)

@@ -10,7 +10,8 @@ import (
 	"backhand/status"
 )
 
-// One host proxies a request to the other. Both are upgraded twice while it is in flight.
+// A drain must wait for requests that old processes are still serving after an upgrade. One host
+// proxies a request to the other, and both are upgraded twice while the request is in flight.
 func TestDrainWaitsForOldProcesses(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -46,7 +46,8 @@ func FuzzParseSince(f *testing.F) {
 func TestWatchRepeatsNoEventAfterAnUpgrade(t *testing.T) {
 	var out strings.Builder
 	p, at := eventPrinter{w: &out, watch: true}, time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
-	// The third process has no state_dir, and uses the ID again.
+	// Simulate three successive agent processes. The first two report the same event. The third has
+	// no state_dir, so it reuses the ID for a new event.
 	for i, eventAt := range []time.Time{at, at, at.Add(time.Hour)} {
 		v := status.View{Events: []status.Event{{ID: 1, At: eventAt, Until: eventAt, State: "started"}}}
 		v.Agent.Started = at.Add(time.Duration(i) * time.Minute)

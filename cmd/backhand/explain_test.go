@@ -7,7 +7,8 @@ import (
 	"backhand/agent"
 )
 
-// explain must use exactly the bytes that clients send.
+// The explain command must split a URL without normalizing it, so that it sees exactly the bytes
+// that a client would send.
 func TestSplitRequestURL(t *testing.T) {
 	for _, tc := range []struct{ url, method, host, target string }{
 		{"http://www.example.com/a/../b?c=d", "GET", "www.example.com", "/a/../b?c=d"},
@@ -35,7 +36,8 @@ func TestSplitRequestURL(t *testing.T) {
 	}
 }
 
-// The explanation of why a member was chosen also says that it is down.
+// If a member is chosen only as a last resort, for example although it is down, the explain command
+// must say so.
 func TestExplainedLastResort(t *testing.T) {
 	for action, want := range map[string]string{"": "", "forward": "", "any": "when_empty applied: any", "down": "may still work"} {
 		var b strings.Builder

@@ -140,8 +140,8 @@ func (b *twoBalancers) holders(address string) (all []int) {
 	return all
 }
 
-// heldBy waits until only the given load balancer holds the address and serves on it. 0 means
-// either one.
+// heldBy waits until the load balancer numbered want is the only one that has the address, and
+// serves on it. If want is 0, either load balancer will do. It returns the holder's number.
 func (b *twoBalancers) heldBy(want int, address string) (holder int) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
@@ -181,7 +181,8 @@ func sharedAddressesMove(t *testing.T) {
 		b.heldBy(holder, sharedV4)
 		b.heldBy(holder, sharedV6)
 	}
-	// The client never repeats its address lookup, so it depends on the announcements.
+	// Stop the client from refreshing its ARP and neighbor caches, so that it learns of a moved
+	// address only from the new holder's announcements.
 	for _, table := range []string{"arp_cache", "ndisc_cache"} {
 		b.do(4, "ip", "ntable", "change", "name", table, "dev", "eth0", "delay_probe", "600000")
 	}
@@ -248,8 +249,8 @@ func recipeForKeepalived(t *testing.T) {
 	b.heldBy(3-holder, sharedV4)
 }
 
-// byName starts the manual's name server. It returns a function that runs a command on the client
-// with only that name server.
+// byName starts dnsmasq as the manual describes. It returns a function that runs a command on the
+// client host, with dnsmasq as the only name server.
 func (b *twoBalancers) byName() func(command string) string {
 	dns := b.Host(3).Start(b.t, "dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "--local=/example.com/", "--no-round-robin",
 		"--conf-file="+b.write(b.file(3, "dns"), manualBlock(b.t, "high-availability.md", "dnsmasq")))
@@ -263,7 +264,8 @@ func (b *twoBalancers) byName() func(command string) string {
 	}
 }
 
-// firstInDNS returns the balancer that a client goes to.
+// firstInDNS returns the number of the load balancer that a client reaches when it connects by host
+// name.
 func firstInDNS(client func(string) string) int {
 	if client("curl -s -o /dev/null -w '%{remote_ip}' www.example.com") == "10.58.4.1" {
 		return 1

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// longestGap starts a request every 20 ms during an event, and returns the longest time without a
-// response.
+// longestGap starts a request every 20 ms while the given function runs, and returns the longest
+// time without a response.
 func (b *twoBalancers) longestGap(address string, during func()) (gap time.Duration) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -45,7 +45,8 @@ func (b *twoBalancers) longestGap(address string, during func()) (gap time.Durat
 	return max(gap, end.Sub(last))
 }
 
-// TestMeasureFailover measures the table in contrib/docs/high-availability.md.
+// TestMeasureFailover measures the failover times for the table in
+// contrib/docs/high-availability.md.
 func TestMeasureFailover(t *testing.T) {
 	lab.Need(t, "keepalived", "curl")
 	for name, mishap := range map[string]func(b *twoBalancers, i int){
@@ -82,7 +83,8 @@ func TestMeasureFailover(t *testing.T) {
 					}
 				}
 				b.served(address)
-				// Avoid a fixed phase in any timer's period.
+				// Wait a random time, so that the fault does not always occur at the same point
+				// between two timer ticks.
 				time.Sleep(2*time.Second + rand.N(time.Second))
 				holder := b.heldBy(0, address)
 				measure := func(what string, do func(*twoBalancers, int)) {
@@ -97,7 +99,8 @@ func TestMeasureFailover(t *testing.T) {
 	}
 }
 
-// TestMeasureYield measures how long a holder that cannot serve keeps its address.
+// TestMeasureYield measures how long a load balancer that can no longer serve requests keeps its
+// shared address.
 func TestMeasureYield(t *testing.T) {
 	lab.Need(t, "root")
 	for name, fault := range map[string]func(b *twoBalancers, i int){
@@ -109,7 +112,8 @@ func TestMeasureYield(t *testing.T) {
 			t.Run(name+" "+family, func(t *testing.T) {
 				t.Parallel()
 				b := newBalancersWithPrivateNetwork(t, address)
-				// Avoid a fixed phase in any timer's period.
+				// Wait a random time, so that the fault does not always occur at the same point
+				// between two timer ticks.
 				time.Sleep(2*time.Second + rand.N(time.Second))
 				gap := b.longestGap(address, func() { fault(b, 1); time.Sleep(7 * time.Second) })
 				t.Logf("%s, %s: gap %.2f s; host1 held it, now %v", name, family, gap.Seconds(), b.holders(address))
@@ -118,7 +122,8 @@ func TestMeasureYield(t *testing.T) {
 	}
 }
 
-// TestMeasureARecords measures the other table on that page.
+// TestMeasureARecords measures failover with several DNS A records, for the table in
+// contrib/docs/high-availability.md.
 func TestMeasureARecords(t *testing.T) {
 	lab.Need(t, "dnsmasq", "curl", "python3", "chromium")
 	for program, command := range map[string]string{

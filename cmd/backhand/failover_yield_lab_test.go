@@ -10,8 +10,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// newBalancersWithPrivateNetwork returns a lab in which beats and hops use a second network, a
-// bridge on the web server. Host 1 holds the shared addresses, and host 2 is its standby.
+// newBalancersWithPrivateNetwork returns a lab in which the agents talk to each other over a second
+// network, which is a bridge on the web server's host. Host 1 holds the shared addresses, and host
+// 2 is its standby.
 func newBalancersWithPrivateNetwork(t *testing.T, shared ...string) *twoBalancers {
 	b := &twoBalancers{Lab: lab.New(t, 4), t: t}
 	b.do(3, "sh", "-ec", "ip link add back up type bridge mcast_snooping 0; ip addr add 10.58.5.3/24 dev back")

@@ -53,7 +53,7 @@ type flood struct {
 	wait   sync.WaitGroup
 }
 
-// floodBatch datagrams go out every millisecond.
+// floodBatch is the number of datagrams that a flood sends every millisecond.
 const floodBatch = 50
 
 func (c *faultCluster) newFlood(from *lab.Host, what [][]byte) *flood {
@@ -93,7 +93,7 @@ func (f *flood) end() {
 	f.wait.Wait()
 }
 
-// beatsOf returns the first beats of the given number of fake nodes.
+// beatsOf creates n fake nodes and returns the first encoded beat of each.
 func (c *faultCluster) beatsOf(n int, at netip.Addr, keys *wire.Keyring) [][]byte {
 	c.t.Helper()
 	crowd := gossiptest.NewCrowd(n, 1<<32, "web", keys, at, "web", time.Now())
@@ -129,7 +129,7 @@ func (c *faultCluster) forgedBeats() *flood {
 	return c.newFlood(c.insider, c.beatsOf(2000, c.insider.Addr, c.ring(wire.NewKey(1))))
 }
 
-// replays resends the cluster's own beats.
+// replays returns a flood that resends beats captured from the cluster.
 func (c *faultCluster) replays() *flood {
 	f := c.newFlood(c.insider, nil)
 	for end := time.Now().Add(time.Second); time.Now().Before(end); {
@@ -143,8 +143,8 @@ func (c *faultCluster) replays() *flood {
 	return f
 }
 
-// hear returns a beat from the cluster. It returns nil on a timeout, or if the insider sent the
-// beat.
+// hear returns the next beat from the multicast group. It returns nil on a timeout, or if the beat
+// came from c.insider, the host from which the test itself sends.
 func (c *faultCluster) hear(p *ipv4.PacketConn, until time.Time) (b []byte, err error) {
 	if err := p.SetReadDeadline(until); err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func (c *faultCluster) garbage() *flood {
 	return c.newFlood(c.insider, all)
 }
 
-// faultCrowd is a set of nodes that send one beat per second.
+// faultCrowd is a set of fake nodes that each send one beat per second.
 type faultCrowd struct {
 	t      *testing.T
 	socket *ipv4.PacketConn

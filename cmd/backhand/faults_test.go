@@ -22,12 +22,13 @@ import (
 	"backhand/status"
 )
 
-// faultBeat is a short beat interval, so that a test has time for many faults. byAge's limit is six
-// beats.
+// faultBeat is the beat interval in these tests. It is short, so that a test has time for many
+// faults. A member is dropped after six intervals without a beat.
 const faultBeat = 250 * time.Millisecond
 
-// faultCluster is a load balancer and three members, with keys and under load. It also has an
-// insider, which has an accepted address but no key, and a host in another network.
+// faultCluster is a load balancer and three members that use gossip keys and are under load. Two
+// more hosts send unwanted traffic: the insider has an address in gossip.accept but no key, and the
+// stranger is in another network.
 type faultCluster struct {
 	*seedCluster
 	keys     []wire.Key
@@ -173,8 +174,9 @@ func (c *faultCluster) suffer(f fault) {
 		len(failed), seen.requests+after.requests, wrong, 100*used))
 }
 
-// maxSkipped is one second's worth of requests. Counting them instead of measuring the time keeps a
-// stalled machine from looking like a dropped member.
+// maxSkipped is the number of requests that the clients send in one second. The test measures how
+// long a member gets no traffic in requests instead of time, so that a stalled machine does not
+// look like a dropped member.
 const maxSkipped = int(faultClients * time.Second / faultPause)
 
 func (c *faultCluster) accessLog() string { return filepath.Join(c.dir, "access.log") }

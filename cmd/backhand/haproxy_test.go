@@ -22,8 +22,9 @@ import (
 // haproxy is a real HAProxy, which the test inspects through its CLI.
 type haproxy struct{ socket string }
 
-// Each backend of the test's HAProxy has all members. The first follows the manual, the second has
-// server lines without a weight, and the third uses an algorithm with static weights.
+// These are the backends of the test's HAProxy, each of which has all members. The first is
+// configured as in the manual, the second has server lines without a weight, and the third uses an
+// algorithm with static weights.
 const (
 	byWeight = "web"    // on port 80
 	noWeight = "plain"  // on port 81
@@ -169,8 +170,8 @@ var everywhere = []string{byWeight, noWeight, fixed}
 
 func takesRequests(s server) bool { return s.admin == 0 && s.op == 2 && s.weight > 0 }
 
-// holder is an origin that responds like agenttest's, but holds requests for /hold until they are
-// released.
+// holder is an origin that responds like the origins of package agenttest, but blocks requests for
+// /hold until the test releases them.
 type holder struct {
 	release chan struct{}
 	entered chan struct{}
@@ -228,7 +229,8 @@ func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
 	}
 }
 
-// steered is an HAProxy in front of two agents with 4 slots each.
+// steered is an HAProxy in front of two agents, each of which has capacity for four concurrent
+// requests.
 type steered struct {
 	*seedCluster
 	*haproxy
@@ -320,7 +322,8 @@ func (c *steered) originDies(t *testing.T, restart func()) {
 	c.until(t, c.first, 20*time.Second, "with its origin again", takesRequests)
 }
 
-// An agent that proxies requests takes itself out before it closes its port, so that none fails.
+// agentLeaves checks that no request fails when an agent stops. The agent must tell HAProxy to stop
+// using it before it closes its port.
 func (c *steered) agentLeaves(t *testing.T) {
 	load := c.startLoad(t, http.MethodGet)
 	agent := c.agents[c.second.Name]
@@ -346,8 +349,8 @@ func (c *steered) agentLeaves(t *testing.T) {
 	}
 }
 
-// HAProxy connects to these web servers directly. A healthy one stays in whatever happens to the
-// agents.
+// leavesHealthyServersToHAProxy covers web servers that HAProxy connects to directly. HAProxy must
+// keep using a healthy server, whatever happens to its agent.
 func leavesHealthyServersToHAProxy(t *testing.T) {
 	const webServer = "0.0.0.0:80"
 	c := behindHAProxy(t, "announce", webServer, "")

@@ -20,8 +20,9 @@ import (
 	"backhand/status"
 )
 
-// Many HTTP/2 transfers stall while the agent has little memory. They continue afterwards. Half of
-// them use the optional features, and some of those get a long page of the authentication service.
+// An agent with a low memory limit must survive many stalled HTTP/2 transfers, and complete them
+// afterwards. Half of the transfers use routes with optional features, and some of those receive a
+// large rejection page from the authentication service.
 func TestHTTP2StaysWithinMemoryLimit(t *testing.T) {
 	lab.Need(t, "root")
 	t.Parallel()

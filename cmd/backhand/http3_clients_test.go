@@ -18,7 +18,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// browserLoad posts in a loop until window.stopLoad is set, beside a download.
+// browserLoad is a script that starts one long download, and meanwhile sends POST requests in a
+// loop until window.stopLoad is set.
 const browserLoad = `
 window.download = fetch("/download", {method: "POST"}).then(r => r.text());
 window.served = 0;
@@ -38,7 +39,8 @@ const browserWebSocket = `new Promise(resolve => {
 	ws.onerror = () => resolve("error");
 })`
 
-// Chromium finds HTTP/3 by Alt-Svc, and stays on it through a reload and an upgrade.
+// Chromium must discover HTTP/3 from the Alt-Svc header, and keep using it through a reload and an
+// upgrade of the agent.
 func TestHTTP3InChromium(t *testing.T) {
 	lab.Need(t, "chromium")
 	t.Parallel()
@@ -89,7 +91,8 @@ func TestHTTP3InChromium(t *testing.T) {
 	}
 }
 
-// A listener on all addresses must reply from the shared one, on whichever host holds it.
+// An HTTP/3 listener on the wildcard address must send its replies from the shared address that the
+// client used, on whichever host currently has that address.
 func TestHTTP3OnASharedAddress(t *testing.T) {
 	lab.Need(t, "root", "gtlsclient", "chromium")
 	t.Parallel()

@@ -37,8 +37,9 @@ type http3Client struct {
 // newHTTP3Client returns a client that expects the certificate of example.com at any address.
 func newHTTP3Client(roots *x509.CertPool) http3Client {
 	tr := &http3.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "example.com"}, DisableCompression: true}
-	// The transport forgets a connection after an aborted upload without closing it, and would let
-	// one canceled request fail a dial that others wait for.
+	// Dial with a context that the test controls, and close the connections explicitly. By default
+	// the transport leaks a connection after an aborted upload, and one canceled request can fail a
+	// dial that other requests are waiting for.
 	open, closeAll := context.WithCancel(context.Background())
 	tr.Dial = func(_ context.Context, addr string, tlsConfig *tls.Config, config *quic.Config) (*quic.Conn, error) {
 		conn, err := quic.DialAddr(open, addr, tlsConfig, config)
@@ -64,7 +65,8 @@ func installHTTP3(t *testing.T, tlsAddr string) *http3Host {
 	return h
 }
 
-// configure writes a configuration in which more follows the TLS listener's settings.
+// configure writes the agent's configuration, with the given text appended to the TLS listener's
+// settings.
 func (h *http3Host) configure(more string) {
 	h.write(fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [{ cert = %q }]\n%s", h.tlsAddr, h.certFile, more))
 }
@@ -96,7 +98,8 @@ func (h *http3Host) awaitHTTP3() {
 	h.must(err)
 }
 
-// beginDownload starts a download over HTTP/3. The function checks its end, after close(h.finish).
+// beginDownload starts a download over HTTP/3, which pauses until h.finish is closed. The returned
+// function waits for the download and checks its result.
 func (h *http3Host) beginDownload() (check func()) {
 	h.t.Helper()
 	res, err := h.client().Post(h.tlsURL+"/download", "text/plain", nil)
@@ -114,8 +117,8 @@ func (h *http3Host) beginDownload() (check func()) {
 	}
 }
 
-// startLoad sends POSTs over HTTP/3, on a lasting connection and on a new one each time. No client
-// can repeat them, because their bodies cannot be read twice.
+// startLoad sends POSTs over HTTP/3, both on a reused connection and on a new connection for each
+// request. The bodies cannot be read twice, so the clients cannot hide a failure by retrying.
 func (h *http3Host) startLoad() *customers {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var wg sync.WaitGroup
@@ -141,8 +144,9 @@ func (h *http3Host) startLoad() *customers {
 	return load
 }
 
-// Each replaced process keeps a download, so four processes serve the port at the end. The TCP
-// socket comes from the service manager.
+// HTTP/3 must keep working through three upgrades. Each old process stays alive to finish a
+// download, so four processes share the port at the end. The TCP socket is inherited, as from a
+// service manager.
 func TestHTTP3Upgrades(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -184,7 +188,8 @@ func TestHTTP3UpgradeNeedsNoPrivilege(t *testing.T) {
 	wrapper := filepath.Join(h.dir, "unprivileged")
 	h.must(os.WriteFile(wrapper+".txt", fmt.Appendf(nil, "#!/bin/sh\nexec setpriv --bounding-set=-net_bind_service "+
 		"--inh-caps=-all %q \"$@\"\n", agenttest.BuildAgent(t)), 0o600))
-	// A file that this process has written may be open in a child that it is starting (ETXTBSY).
+	// Let another process create the executable. If this process wrote it, a concurrently forked
+	// child could still have it open, and running it would fail with ETXTBSY.
 	h.must(exec.Command("install", wrapper+".txt", wrapper).Run())
 	h.link(wrapper)
 	load := h.startLoad()
@@ -205,7 +210,8 @@ func TestHTTP3WithTheRelease(t *testing.T) {
 	t.Run("upgrade", func(t *testing.T) { checkHTTP3Upgrade(t, released) })
 }
 
-// checkHTTP3Hop sends HTTP/3 requests through a hop to a released agent.
+// checkHTTP3Hop sends HTTP/3 requests to a current agent, which forwards them to an agent from an
+// earlier release.
 func checkHTTP3Hop(t *testing.T, released string) {
 	front, member := installHTTP3(t, ownAddress()), install(t, "www2", "")
 	text := hopping(t, "250ms") + onLoopback(t)
@@ -225,7 +231,8 @@ func checkHTTP3Hop(t *testing.T, released string) {
 	}
 }
 
-// checkHTTP3Upgrade upgrades from the release, back to it, and from it again.
+// checkHTTP3Upgrade upgrades an agent from an earlier release to this version, downgrades it, and
+// upgrades it again.
 func checkHTTP3Upgrade(t *testing.T, released string) {
 	h := installHTTP3(t, ownAddress())
 	upgradeTo := func(program, settings string) {
@@ -242,7 +249,8 @@ func checkHTTP3Upgrade(t *testing.T, released string) {
 	if upgradeTo(released, ""); h.altSvc() != "" {
 		t.Error("the release advertises HTTP/3")
 	}
-	// The release has dropped the sockets, and the process with the download still has the port.
+	// HTTP/3 cannot start yet after this upgrade. The older release did not pass the UDP sockets
+	// on, and the process that serves the download still has the port open.
 	if upgradeTo(agenttest.BuildAgent(t), "http3 = true\n"); h.altSvc() != "" || !h.finds("http3") {
 		t.Errorf("Alt-Svc is %q; findings: %+v", h.altSvc(), h.view().Findings)
 	}

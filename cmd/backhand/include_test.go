@@ -42,7 +42,8 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	expect(exitOK, sources, "explain", "/b")
 	expect(exitOK, sources, "explain", "--file", file, "/b")
 
-	// One bad file keeps all changes out.
+	// If one included file is invalid, the reload must not apply the changes in the other files
+	// either.
 	write("b.toml", "[[route]]\npath = '/b'\nfarm = 'jobs'")
 	write("c.toml", "\n\n[[route]\n")
 	expect(exitUsage, "c.toml:3: invalid TOML", "reload")

@@ -77,7 +77,8 @@ func TestPackages(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	// The argument of one build and the tag of the other both override the version in the source.
+	// The two builds must be identical. One got its version from an argument and the other from a
+	// git tag, and both override the version in the source.
 	shellIn(t, dir, "diff dist/SHA256SUMS backhand/dist/SHA256SUMS")
 	sideBySide(t, map[string]func(*testing.T){
 		"installed": func(t *testing.T) { onScratchHost(t, "packages.sh", "BRING="+filepath.Join(dir, "dist")) },

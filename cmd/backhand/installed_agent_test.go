@@ -28,9 +28,9 @@ import (
 	"backhand/status"
 )
 
-// installed is a host on loopback with an origin, a configuration file and a symlink to the binary
-// that can be switched. All processes that its agents start share their process groups, and end
-// with the test.
+// installed is a simulated host on loopback. It has an origin, a configuration file, and a symlink
+// to the agent's binary that a test can point at another version. Processes that an agent starts
+// stay in its process group, and are killed when the test ends.
 type installed struct {
 	t               *testing.T
 	name            string
@@ -113,15 +113,16 @@ func (h *installed) write(text string) {
 	h.must(os.WriteFile(h.file, []byte(head+strings.NewReplacer("{host}", host, "{dir}", h.dir).Replace(text)), 0o600))
 }
 
-// link installs another binary.
+// link points the host's symlink at another binary, as installing a new version would.
 func (h *installed) link(program string) {
 	h.t.Helper()
 	h.must(os.Symlink(program, h.program+".new"))
 	h.must(os.Rename(h.program+".new", h.program))
 }
 
-// launch starts the agent after the given shell commands and with the given open files. Stop
-// signals all its processes and waits for the first.
+// launch runs the shell commands in before and then starts the agent, which inherits the given
+// files. The returned function signals all of the agent's processes, and waits for the first one to
+// exit.
 func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	cmd := exec.Command("sh", "-ec", before+"\n"+`exec "$0" run --config "$1" >>"$2/log" 2>&1`, h.program, h.file, h.dir)
@@ -251,8 +252,8 @@ func (h *installed) get(url string) string {
 	return body
 }
 
-// begin sends a non-idempotent request and returns once it has reached the given host's origin. The
-// response arrives later.
+// begin sends a non-idempotent request to h, and returns once it has reached the origin of the host
+// at. The channel receives the response later.
 func (h *installed) begin(path string, at *installed) <-chan string {
 	h.t.Helper()
 	answer := make(chan string, 1)

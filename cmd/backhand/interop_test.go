@@ -20,7 +20,7 @@ import (
 	"backhand/status"
 )
 
-// apacheGroup is where Apache's hosts announce themselves in these tests.
+// apacheGroup is the multicast group to which Apache sends its heartbeats in these tests.
 const apacheGroup = "239.0.1.1:27999"
 
 // neighbourhood is a lab with a load balancer, members and a visitor. Only some of them run agents.
@@ -208,7 +208,8 @@ func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	for _, m := range []string{"proxy", "proxy_http", "slotmem_shm", "proxy_balancer", "heartmonitor", "lbmethod_heartbeat"} {
 		fmt.Fprintf(&conf, "LoadModule %s_module /usr/lib/apache2/modules/mod_%[1]s.so\n", m)
 	}
-	// With 0 servers in shared memory, Apache uses a file, which the test can read.
+	// Use the manual's example, but with HeartbeatMaxServers 0. Apache then stores heartbeats in a
+	// file that the test can read, instead of in shared memory.
 	example := inManual(t, "apache", "lbmethod=heartbeat")
 	if !strings.Contains(example, "HeartbeatListen "+apacheGroup) {
 		t.Errorf("the manual does not use the group %s:\n%s", apacheGroup, example)
@@ -259,10 +260,11 @@ func tellsModHeartmonitor(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx")
 	c := neighbourhood(t, 2)
 	ours, theirs := c.members[0], c.members[1]
-	// The real mod_heartbeat runs beside the agent's announcement. If no worker is busy, Apache's
-	// balancer counts a quarter of the ready workers.
+	// The second member runs the real mod_heartbeat, with about 16 ready workers to compare with
+	// the agent's announcement.
 	startHeartbeatApache(t, theirs, "StartServers 16\nMinSpareServers 16\nMaxSpareServers 20\n")
-	// The agent is listed last, and the last server gets requests even with ready=0.
+	// Apache's balancer lists the agent's host last. This is the hardest case for a drain, because
+	// Apache sends requests to its last member even if that reports ready=0.
 	storage := startHeartmonitorApache(t, c.front)
 	agenttest.StartNginx(t, ours, site(""))
 	c.start(t, ours, "run", fmt.Sprintf(`
@@ -285,8 +287,8 @@ address = ":80"
 		return nil
 	})
 	storedAs(t, storage, ours, "ready=64&busy=0")
-	// The ready workers are 64 to about 16, both quartered, so the agent's share is 16 of 20. The
-	// chance that it gets less than half is 1 in 10^12.
+	// The agent reports 64 ready workers and Apache about 16, so the agent should get about 80% of
+	// the requests. The chance that it gets less than half is 1 in 10^12.
 	if by := c.tally(t, app, 100); by[ours.Name] < 50 || by[theirs.Name] == 0 || len(by) != 2 {
 		t.Errorf("of 100 requests the members got %v, want at least 50 on the agent and some on Apache", by)
 	}

@@ -83,7 +83,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 		t.Errorf("%d nodes are listed individually, want only those that the chain may choose", len(v.Rows))
 	}
 	r := faultRequest(crowd.HTTPClient(t), "http://"+front.Addr.String()+"/")
-	// The nodes have no servers behind them.
+	// Expect 502, because the simulated nodes have no web servers.
 	if r.err == nil || !strings.Contains(r.err.Error(), "502") {
 		t.Errorf("a request: %v, want 502 from a member that is none", r.err)
 	}

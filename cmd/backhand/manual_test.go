@@ -52,7 +52,8 @@ func pageOfCommands() string {
 		strings.Join(shared, "") + rest
 }
 
-// findSharedFlags returns the list items of the flags that three or more commands have in common.
+// findSharedFlags returns a Markdown list item for each flag that three or more commands have in
+// common.
 func findSharedFlags() (items []string) {
 	uses := map[string]int{}
 	for _, t := range commandGroups() {
@@ -105,8 +106,9 @@ func markdown(description string) (text string) {
 	return text
 }
 
-// markdownWord matches a word. It includes whole code spans, and continues past a dash or number
-// that would start a list at the beginning of a line.
+// markdownWord matches a piece of text that must not be split across lines: a word or a whole code
+// span. It includes a following dash or number, which Markdown would read as a list marker at the
+// start of a line.
 var markdownWord = regexp.MustCompile("(?:`[^`]*`|\\S)+(?: (?:[-+]|\\d+[.)]) \\S+)*")
 
 // wrapMarkdown wraps a paragraph at 100 columns, and indents all lines but the first.

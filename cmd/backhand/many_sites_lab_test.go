@@ -50,8 +50,9 @@ name = "site%[1]d"
 member = [{ name = "app", url = "http://10.58.4.3:8080" }]
 `
 
-// manySitesLoad posts to all sites on both load balancers in a loop. The origin responds with the
-// site's header and the request body. served counts the requests over the expected protocol.
+// manySitesLoad is a browser script that sends POSTs to all sites on both load balancers in a loop.
+// The origin responds with the site's header and the request body. window.served counts the
+// requests that used the expected protocol.
 const manySitesLoad = `
 window.served = 0, window.failure = "";
 new PerformanceObserver(list => list.getEntries().filter(e => e.initiatorType == "fetch").forEach(e => {

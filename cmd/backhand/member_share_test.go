@@ -21,7 +21,8 @@ import (
 	"backhand/status"
 )
 
-// clientFrom returns a client with the given source address. HTTP/2 is in cleartext.
+// clientFrom returns a client with the given source address. If http2 is true, it uses HTTP/2
+// without TLS.
 func clientFrom(t *testing.T, source string, http2 bool) *http.Client {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
 	tr := &http.Transport{DialContext: dialer.DialContext, Protocols: new(http.Protocols)}
@@ -32,7 +33,8 @@ func clientFrom(t *testing.T, source string, http2 bool) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
-// unicastGossip returns the settings that complete [hopping] for a cluster of these hosts.
+// unicastGossip returns the [gossip] settings with which the given hosts exchange beats by unicast.
+// They are meant to be appended to the result of [hopping].
 func unicastGossip(hosts ...*installed) string {
 	var peers []string
 	for _, h := range hosts {
@@ -104,7 +106,8 @@ func occupy(ctx context.Context, client *http.Client, url, behavior string) {
 	}
 }
 
-// One address takes all connections of a member. It keeps them unless it stalls.
+// One client address uses all the connections that a member allows. Its stalled requests must give
+// way to other clients, but requests that are only slow or idle must not be cut off.
 func TestFairShareOfMemberConnections(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

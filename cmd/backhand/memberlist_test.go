@@ -107,8 +107,8 @@ func (c *cloud) allSee(t *testing.T, hosts []*lab.Host, state status.State) {
 	}
 }
 
-// stay checks that the agents on the hosts keep seeing each other as up, because memberlist takes
-// seconds to declare a node dead.
+// stay checks that the agents on the hosts keep seeing each other as up for the duration d. A
+// single check is not enough, because memberlist takes seconds to declare a node dead.
 func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -120,8 +120,8 @@ func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	}
 }
 
-// Without multicast, all agents find each other from one seed, using keys, and requests cross the
-// router.
+// Agents in two networks without multicast must all find each other through a single memberlist
+// seed, with encryption on. Requests must then be forwarded across the router.
 func TestMemberlistOverARouter(t *testing.T) {
 	c := startCloud(t)
 	seed, others, last := c.hosts[0], c.hosts[1:], c.hosts[3]

@@ -44,7 +44,8 @@ member = [
   { name = "app04", url = "http://10.58.4.24:8080" } ]
 `
 
-// newMirrorLab writes both configurations. expect is the farm's expect_update.
+// newMirrorLab creates the lab and writes the configurations of both agents. expect is the value
+// for the farm's expect_update setting.
 func newMirrorLab(t *testing.T, expect string) *mirrorLab {
 	l := lab.New(t, 3)
 	m := &mirrorLab{
@@ -55,8 +56,8 @@ func newMirrorLab(t *testing.T, expect string) *mirrorLab {
 	return m
 }
 
-// write writes a host's configuration. athena has settings for [athena], and more has further
-// tables.
+// write writes the configuration of agent i. The parameter athena holds settings for the [athena]
+// table, and more holds additional tables.
 func (m *mirrorLab) write(i int, athena, more string) {
 	m.t.Helper()
 	h := m.hosts[i]
@@ -129,7 +130,8 @@ func (m *mirrorLab) says(i int, want string) error {
 	return err
 }
 
-// fed repeats an update to the primary, as programs do, until an agent reports the wanted states.
+// fed sends an update to the primary agent repeatedly, as a monitoring program would, until agent i
+// reports the wanted states.
 func (m *mirrorLab) fed(i int, update, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -155,9 +157,9 @@ func (m *mirrorLab) chooses(i int, want ...string) {
 	})
 }
 
-// This tests the purpose of mirroring, as mod_athena documents it. Nothing pushes to the secondary,
-// and its expect_update passes before mirroring starts, so members can be in there only because of
-// the primary.
+// A secondary agent must learn the members' states and statistics through mirroring alone, as
+// mod_athena documents. The secondary gets no direct updates, and expect_update expires before
+// mirroring starts. So a member can be marked in there only because of mirrored data.
 func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m := newMirrorLab(t, "3s")
 	m.start(0)

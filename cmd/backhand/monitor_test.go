@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// member returns a member of the farm jobs that is healthy unless the given words say otherwise.
+// member returns a healthy member of the farm "jobs". Each of the given words, such as "off" or
+// "down", changes one of its states.
 func member(name string, words ...string) memberState {
 	m := memberState{Name: name, Farm: "jobs", State: "on", Health: "up", Updates: "in", Eligible: true}
 	for _, w := range words {
@@ -176,7 +177,8 @@ func TestMonitorThresholds(t *testing.T) {
 	}
 }
 
-// This tests mod_athena's documented monitor behavior with a real agent.
+// As in mod_athena, the monitor command must raise an alarm when a member is down or stops sending
+// updates. The test uses a real agent.
 func TestAthena20TheMonitorAlarmsOnDownAndOnOut(t *testing.T) {
 	t.Parallel()
 	at, file := startEngine(t, `[[farm]]

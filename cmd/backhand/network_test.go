@@ -79,7 +79,7 @@ func (a *labAgent) view(t *testing.T) status.View {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	v, err := a.client.View(ctx)
-	// The control socket does not exist at first.
+	// Tolerate errors about the control socket, which does not exist until the agent has started.
 	if err != nil && !strings.Contains(err.Error(), "control.sock") {
 		t.Fatalf("%s: %v", a.Name, err)
 	}
@@ -166,7 +166,7 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 			healed := time.Now()
 			within := 2 * labBeat
 			if tc.readdressed {
-				// Until the agent re-evaluates the configured address.
+				// Allow extra time for the agent to notice that its interface has a new address.
 				within += 2500 * time.Millisecond
 			}
 			lab.Eventually(t, 20*time.Second, func() error {
@@ -175,7 +175,8 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 				}
 				return two.heardSince(t, one, healed)
 			})
-			// The machine may be busy, and the hosts are polled one after the other.
+			// Allow some slack, because the machine may be busy and the hosts are polled one after
+			// the other.
 			took, slack := time.Since(healed), 500*time.Millisecond
 			t.Logf("the agents saw each other %v after the repair", took)
 			if took > within+slack {
@@ -184,7 +185,8 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 			lab.Eventually(t, 5*time.Second, func() error { return one.finds(t) })
 			out := one.process.Output()
 			began, ended := strings.Count(out, "cannot send beats;"), strings.Count(out, "sending beats again")
-			// A new address ends in a reload, which opens new sockets.
+			// Each logged outage must have a logged recovery. The exception is an address change,
+			// after which the agent reloads and opens new sockets instead.
 			if began != ended && !tc.readdressed {
 				t.Errorf("the log has %d outages but %d recoveries:\n%s", began, ended, out)
 			}
@@ -192,8 +194,8 @@ func TestNetworkChangesUnderAnAgent(t *testing.T) {
 	}
 }
 
-// A host that is cut off suspects its own network. It keeps the peers that it can still reach by
-// TCP, while the others drop it as usual.
+// A host that stops receiving all beats must suspect its own network, and keep using the peers that
+// it can still reach by TCP. The other hosts drop it as usual.
 func TestHostThatIsCutOff(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 4)
@@ -224,8 +226,8 @@ func TestHostThatIsCutOff(t *testing.T) {
 	one.Clear()
 	soon(func() error { return one.sees(t, status.Up, all...) })
 	soon(func() error { return one.finds(t) })
-	// The outage ends once most peers are back; wait for all, so that they fall silent together
-	// again.
+	// The agent considers the outage over once most peers are back. Wait for a beat from every
+	// peer, so that they all fall silent at the same time in the next step.
 	back := time.Now()
 	for _, o := range others {
 		soon(func() error { return one.heardSince(t, o, back) })

@@ -24,8 +24,8 @@ const assetsPerPage = 15
 
 var phpPagePaths = []string{"/index.php", "/shop/cart.php", "/blog/post.php"}
 
-// A host whose php-fpm is dead still serves static files quickly, which must not attract pages.
-// After a rolling deploy, all members must get requests again.
+// A host whose php-fpm has died still serves static files quickly, but that must not make the load
+// balancer send it more PHP requests. After a rolling deploy, all members must get requests again.
 func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "php-fpm")
 	c := neighbourhood(t, 4)

@@ -64,7 +64,8 @@ func writeLossyConfigs(t *testing.T, fronts []*lab.Host, transport string) (file
 	return files
 }
 
-// Three load balancers share a limit on each transport, although each loses 20% of its datagrams.
+// Three load balancers must enforce one shared rate limit, although each loses 20% of its
+// datagrams. The test runs once for each gossip transport.
 func TestSharedRateLimitWithPacketLoss(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	fronts, client := newLossyFronts(t)
@@ -109,7 +110,8 @@ func checkSharedRate(t *testing.T, client *http.Client, fronts []*lab.Host) {
 			})
 		}
 	}
-	// The sum over many clients tolerates a process that stalls for a few rounds.
+	// Check the total for many clients instead of a single client, so that a briefly stalled
+	// process does not fail the test.
 	const clients, limit = 20, 10
 	allowed := 0
 	for round := range 3 * limit {

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// TestReleaseInUse builds the packages once. It runs the container examples with their image, and
-// upgrades a host from the previous release.
+// TestReleaseInUse builds the release packages once. It then runs the container examples with the
+// built image, and upgrades a host from the previous release.
 func TestReleaseInUse(t *testing.T) {
 	lab.Need(t, "root", "ip", "curl", "nginx", "python3", "rpmbuild",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")

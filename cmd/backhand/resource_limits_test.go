@@ -74,8 +74,8 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	load.leave()
 	keeps("killed on a full disk")
 
-	// Once the reserve is used up too, the state is handed from process to process until there is
-	// space.
+	// Use up the disk space that the agent reserves for its state too. Until there is space again,
+	// each upgrade must pass the unsaved state to the new process.
 	h.until("it reports that it cannot write", func() bool {
 		_ = os.Remove(filepath.Join(h.state, "reserve"))
 		fill(fmt.Sprint("b", rand.Int()))
@@ -173,8 +173,8 @@ func TestWith256FileDescriptors(t *testing.T) {
 	}
 }
 
-// The agent runs in its own namespace and reads the limit from files that the test creates. The
-// test checks its memory use.
+// The agent must stay within a memory limit of 64 MiB. It runs in its own namespace, where it reads
+// the limit from files that the test creates.
 func TestWith64MiB(t *testing.T) {
 	lab.Need(t, "root")
 	const limit = 64 << 20
@@ -203,8 +203,8 @@ func TestWith64MiB(t *testing.T) {
 	}
 }
 
-// In alternate rounds, the agent is killed during startup, or just after it has acknowledged one
-// change and while it writes another.
+// The agent's saved state must survive being killed at any moment. Rounds alternate between killing
+// it during startup, and killing it when it has acknowledged one change and is writing the next.
 func TestRepeatedKills(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

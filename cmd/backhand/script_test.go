@@ -59,7 +59,8 @@ func TestScripts(t *testing.T) {
 
 func freePort(t *testing.T) string { return strconv.Itoa(int(lab.Port(t))) }
 
-// expand replaces $NAME in files by the script's environment.
+// expand is a script command that replaces each $NAME in the given files with the value of that
+// environment variable.
 func expand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg {
 		ts.Fatalf("expand cannot be expected to fail")

@@ -120,7 +120,8 @@ func TestRunStatsCommand(t *testing.T) {
 	}
 }
 
-// steady is a host with constant metrics that counts how often it is sampled.
+// steady is a fake source of host metrics. It returns constant values, and counts how often it is
+// sampled.
 type steady struct{ looks int }
 
 func (s *steady) Sample(time.Time) (node.Stats, error) {
@@ -216,7 +217,8 @@ func TestSendMeasuresThisHost(t *testing.T) {
 	}
 }
 
-// The systemd unit's command pushes until it is stopped, and then exits successfully.
+// The command in the systemd unit for "backhand send" must push statistics until it is stopped, and
+// then exit successfully.
 func TestSendSystemdUnit(t *testing.T) {
 	text, err := os.ReadFile("../../contrib/systemd/backhand-send.service")
 	if err != nil {

@@ -119,7 +119,8 @@ func newCertbotLab(t *testing.T) *certbotLab {
 		_, err := h.try(fmt.Sprintf("set -- %s %v\n%s", h.server, l.client.Addr, sites), string(roots))
 		return err
 	})
-	// Each name points at each host in turn. www uses the server's plugin, and shop uses webroot.
+	// Both hosts need certificates for both sites, so point each site's name at each host in turn.
+	// certbot uses the web server's plugin for the site www, and the webroot method for shop.
 	for _, siteOf := range []map[*scratchHost]string{{l.www1: "www", l.www2: "shop"}, {l.www1: "shop", l.www2: "www"}} {
 		for h, site := range siteOf {
 			l.setDNS(site, h.Addr.String())
@@ -154,7 +155,7 @@ func (l *certbotLab) onBothHosts(f func(*scratchHost) error) {
 	l.must(err)
 }
 
-// guideCommand is a command from a section of the guide, with the host that runs it.
+// guideCommand is a command from contrib/docs/certbot.md, with the host that runs it.
 type guideCommand struct {
 	host          *scratchHost
 	script, input string
@@ -162,7 +163,8 @@ type guideCommand struct {
 
 var sshCommand = regexp.MustCompile(`^ssh root@(\w+) (.*) < (\S+)$`)
 
-// guideCommands returns the commands of a numbered section. It stands in for ssh.
+// guideCommands returns the commands in a numbered section of contrib/docs/certbot.md. It turns an
+// ssh command into a command that runs directly on the target host.
 func (l *certbotLab) guideCommands(section int) (commands []guideCommand) {
 	l.t.Helper()
 	page, err := os.ReadFile("../../contrib/docs/certbot.md")
@@ -229,7 +231,8 @@ func (l *certbotLab) get(address, url string, timeout time.Duration) (string, *x
 
 const polledURL = "https://www.example.com/"
 
-// siteResponses must hold on each web server before the move, and on the cluster afterwards.
+// siteResponses maps URLs to their expected responses. They apply both to each web server before
+// "backhand setup" runs, and to the cluster afterwards.
 var siteResponses = map[string]string{
 	polledURL:                      "200 www https=on www.example.com 443 10.58.4.3",
 	"https://shop.example.com/":    "200 shop https=on shop.example.com 443 10.58.4.3",
@@ -254,8 +257,8 @@ func (l *certbotLab) expectSites(addresses ...string) {
 	}
 }
 
-// step polls the addresses while do runs and until all sites respond there. It logs the longest
-// time without a correct response.
+// step runs the function do while polling the given addresses, and keeps polling until all sites
+// respond at them. It logs the longest time without a correct response.
 func (l *certbotLab) step(name string, addresses []string, do func()) {
 	l.t.Helper()
 	var (
@@ -295,8 +298,8 @@ func (l *certbotLab) step(name string, addresses []string, do func()) {
 	l.expectSites(addresses...)
 }
 
-// followCertbotGuide takes two web servers with HTTPS from certbot to a cluster. The poll interval
-// of 0.1 s is the shortest outage that it can report.
+// followCertbotGuide follows contrib/docs/certbot.md to turn two web servers with certbot
+// certificates into a cluster. It polls every 0.1 s, so it cannot detect shorter outages.
 func followCertbotGuide(t *testing.T) {
 	lab.Need(t, "certbot", "certbot-nginx", "certbot-apache", "php", "php-fpm")
 	l := newCertbotLab(t)
@@ -352,7 +355,8 @@ func (l *certbotLab) refuseSecondHost() {
 	h, move := l.www2, l.guideCommands(2)[0]
 	balancer := startScratchHost(l.t, l.Host(4), "lb1", "nginx")
 	balancer.expectUnchanged("backhand setup --balancer --start --keys - --shared "+sharedV4, move.input, "this host has no certificates")
-	// www1 sends no beats to a unicast peer that it does not list.
+	// Setup must also fail with --peer, because www1 does not list this host as a peer and so sends
+	// it no beats.
 	balancer.expectUnchanged("backhand setup --balancer --start --keys - --peer "+l.www1.Addr.String(), move.input, "this host has no certificates")
 
 	h.run("mv /var/www/shop/index.php /tmp; chmod 700 /var/www/shop")
@@ -366,7 +370,8 @@ func (l *certbotLab) refuseSecondHost() {
 	l.failLastStep(move)
 }
 
-// drainInTurn runs the manual's first example of a drain. It leaves one web server to respond.
+// drainInTurn drains each web server in turn, using the first example in draining.md, and checks
+// that the other one serves the requests.
 func (l *certbotLab) drainInTurn() {
 	example := strings.Split(manualBlock(l.t, "draining.md", "sh"), "\n")
 	for remaining, drained := range map[*scratchHost]*scratchHost{l.www1: l.www2, l.www2: l.www1} {

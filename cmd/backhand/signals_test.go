@@ -55,7 +55,7 @@ access = %q
 		}
 	}
 	write(good)
-	// This test binary; see TestMain.
+	// Here "backhand" is the test binary itself; see TestMain.
 	p := lab.Start(t, exec.Command("backhand", "run", "--config", file))
 	says := func(what string) {
 		t.Helper()
@@ -88,8 +88,8 @@ access = %q
 			return err
 		}
 	}
-	// Signal during startup, as certbot or logrotate may at boot. Once the ID is in state_dir, the
-	// agent still has to measure its CPU speed.
+	// Send a signal while the agent is still starting, as certbot or logrotate may do at boot. The
+	// ID file appears at a suitable moment, before the agent measures its CPU speed.
 	for end := time.Now().Add(10 * time.Second); has(filepath.Join(dir, "id"), "")() != nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no ID was written; output:\n%s", p.Output())
@@ -142,7 +142,7 @@ access = %q
 	}
 }
 
-// The log's reader disappears, as when the other end of a pipe crashes.
+// The agent must keep running if the process that reads its log from a pipe exits.
 func TestAgentOutlivesTheReaderOfItsLog(t *testing.T) {
 	t.Parallel()
 	dir, addr := t.TempDir(), "127.0.0.1:"+freePort(t)

@@ -19,16 +19,18 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// featuresHost is the site that has the optional features in the soak and memory tests.
+// featuresHost is the host name of the site whose routes use the optional features in the soak and
+// memory tests.
 const featuresHost = "features.test"
 
-// featureSettings belong in [proxy].
+// featureSettings holds the [proxy] settings that the optional features need.
 const featureSettings = `trusted_proxies = ["127.0.0.0/8"]
 real_ip_header = "Forwarded"
 `
 
-// featureRules are the rules of a route that admit the requests from addFeatureHeaders. They need
-// the farm auth, which serveSoakAuth serves, and the files from writeFeatureFiles.
+// featureRules holds a route's access rules, which admit requests that have the headers from
+// addFeatureHeaders. The rules need the files from writeFeatureFiles, and a farm "auth" that is
+// served by serveSoakAuth.
 const featureRules = `deny = ["{dir}/denied"]
 allow = ["10.0.0.0/8"]
 rate = "1000/s"
@@ -59,7 +61,8 @@ chain = ["auto"]
 allow_ambiguous_paths = true
 `
 
-// soakFeatureRoutes are the routes of the front for featuresHost. {port} is its TLS port.
+// soakFeatureRoutes holds the load balancer's routes for featuresHost. {port} stands for its TLS
+// port.
 const soakFeatureRoutes = `[[route]]
 name = "features"
 host = "features.test"
@@ -115,7 +118,8 @@ client_cert = true
 answer = 204
 `
 
-// writeFeatureFiles writes the files for the features. The deny list differs by generation.
+// writeFeatureFiles writes the files that the optional features read. Each value of generation
+// gives a different deny list.
 func writeFeatureFiles(h *installed, generation int) {
 	var denied strings.Builder
 	for i := range 2000 {
@@ -133,7 +137,7 @@ func writeFeatureFiles(h *installed, generation int) {
 // soakAuthPage is the body with which the authentication service rejects a request.
 var soakAuthPage = make([]byte, 600_000)
 
-// serveSoakAuth admits the requests with a session.
+// serveSoakAuth is an authentication service that admits requests with a session cookie.
 func serveSoakAuth(w http.ResponseWriter, r *http.Request) {
 	if _, err := r.Cookie("session"); err != nil {
 		w.WriteHeader(http.StatusUnauthorized)
@@ -169,7 +173,8 @@ func readDecoded(res *http.Response, r io.Reader) (_ []byte, err error) {
 	return io.ReadAll(r)
 }
 
-// requestLocalResponse sends a request to which the front responds itself.
+// requestLocalResponse sends a request that the load balancer answers itself instead of forwarding
+// it.
 func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error {
 	requests := []struct {
 		path, header, value string
@@ -205,8 +210,9 @@ func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error 
 	return nil
 }
 
-// A feature that the soak test lacks could leak unnoticed. The configuration reference lists all
-// settings, which a test of package config ensures.
+// The soak test must use every route setting, or a leak in a feature could go unnoticed. This test
+// takes the list of settings from contrib/docs/configuration.md. A test in package config checks
+// that the list is complete.
 func TestSoakUsesEveryRouteSetting(t *testing.T) {
 	reference, err := os.ReadFile("../../contrib/docs/configuration.md")
 	if err != nil {

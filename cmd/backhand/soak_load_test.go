@@ -26,7 +26,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// soakLoad is the clients of TestSoak. No operation may fail unless its client aborts it.
+// soakLoad runs the clients of TestSoak. No operation may fail unless its client aborts it.
 type soakLoad struct {
 	t                  *testing.T
 	plainAddr, tlsAddr string
@@ -108,7 +108,8 @@ func (l *soakLoad) connect(ctx context.Context) map[string]soakSession {
 	}
 }
 
-// minSoakOperations is how much each client does per round, however busy the machine is.
+// minSoakOperations is the minimum number of operations that each client performs per round,
+// however busy the machine is.
 const minSoakOperations = 10
 
 // start starts the clients. stop waits for them and closes their connections.
@@ -149,7 +150,7 @@ func (s *soakSession) abortRequest(ctx context.Context, id string) error {
 	return s.exchange(ctx, id, abortAnytime+rand.N(abortPoint(3)))
 }
 
-// abortPoint says when a client gives up.
+// abortPoint is the stage of a request at which the client aborts it.
 type abortPoint int
 
 const (
@@ -169,8 +170,8 @@ var soakSites = []struct{ host, prefix string }{
 	{featuresHost, "/split"},
 }
 
-// exchange sends a random kind of request to a random site. Even if the client aborts, all that it
-// has received must be right.
+// exchange sends a random kind of request to a random site, and checks the response. If the client
+// aborts the request, the part received so far must still be correct.
 func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint) error {
 	r := chaosResult{kind: &chaosKinds[rand.N(len(chaosKinds))], id: id}
 	ctx, cancel := context.WithCancel(ctx)
@@ -228,8 +229,8 @@ func (s *soakSession) exchange(ctx context.Context, id string, abort abortPoint)
 	return nil
 }
 
-// useWebSocket exchanges one message. A WebSocket lasts for about twenty, and so across reloads and
-// upgrades.
+// useWebSocket exchanges one message over the session's WebSocket. Each WebSocket is reused for
+// about twenty messages, so that it stays open across reloads and upgrades.
 func (s *soakSession) useWebSocket(ctx context.Context, id string) (err error) {
 	if s.socket == nil {
 		opts := &websocket.DialOptions{HTTPClient: s.http, Host: "h1.test"}

@@ -141,15 +141,16 @@ func (c *soakCluster) explainFailure() {
 	}
 }
 
-// soakUsage is the resource use of an agent at rest, without its pooled connections to other
+// soakUsage is the resource use of an idle agent, not counting its pooled connections to other
 // agents.
 type soakUsage struct{ heapKiB, goroutines, files int }
 
 // soakGCPercent makes collections frequent, so that the live heap can be measured.
 const soakGCPercent = 25
 
-// soakTolerance covers health checks in progress, and caches that fill slowly. It does not depend
-// on the duration, so a longer run finds smaller leaks.
+// soakTolerance is how far an agent's resource use may exceed the baseline. It allows for health
+// checks in progress and for caches that fill slowly. It is the same for any test duration, so a
+// longer run finds smaller leaks.
 var soakTolerance = soakUsage{heapKiB: 768, goroutines: 3, files: 3}
 
 // scrape returns an agent's metrics by name and labels.
@@ -169,8 +170,9 @@ func (c *soakCluster) measure() []soakUsage {
 	front.until("the connections to the origins are closed", func() bool { return c.origins.open.Load() == 0 })
 	usage, allHops := make([]soakUsage, len(c.agents)), 0
 	for i, h := range c.agents {
-		// Scrapes produce garbage. Two collections empty the buffer pools, and the lowest of the
-		// following ones excludes a scrape in progress.
+		// Scrape the metrics until the resulting garbage has caused five collections. The first two
+		// empty the buffer pools. Of the later readings, use the lowest, which is the least
+		// affected by the scraping itself.
 		const cycles, collections = "go_gc_duration_seconds_count", 5
 		u, m := soakUsage{math.MaxInt, math.MaxInt, math.MaxInt}, scrape(h)
 		hops := 0
@@ -192,7 +194,8 @@ func (c *soakCluster) measure() []soakUsage {
 	return usage
 }
 
-// checkFlat fails unless the usage returns to the baseline.
+// checkFlat waits until each agent's resource use is back at the baseline, and fails the test if it
+// stays higher.
 func (c *soakCluster) checkFlat(baseline []soakUsage) (usage []soakUsage) {
 	lab.Eventually(c.t, 20*time.Second, func() error {
 		usage = c.measure()

@@ -22,7 +22,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// kCell is a route's K value as a browser shows it.
+// kCell is the status page cell that shows a route's K, the number of requests that a member gets
+// between two beats.
 type kCell struct {
 	Text   string `json:"text"`
 	Class  string `json:"class"`  // of the badge; "" if there is none
@@ -36,9 +37,9 @@ const readK = `(() => {
 		colour: mark ? getComputedStyle(mark).backgroundColor.match(/\d+/g).slice(0, 3).map(Number) : []};
 })()`
 
-// TestHerdingIndicatorInBrowser views a live agent in Chromium. The more requests a member gets
-// between beats, the more harmful it is to sort by gossiped metrics. The page shows this in color,
-// with the remedy.
+// TestHerdingIndicatorInBrowser checks in Chromium that the status page warns about herding, with a
+// color and a remedy. Herding occurs when a route sorts members by gossiped metrics although each
+// member gets many requests between two beats.
 func TestHerdingIndicatorInBrowser(t *testing.T) {
 	lab.Need(t, "chromium")
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -130,7 +131,8 @@ func load(t *testing.T, url string, every time.Duration) {
 	t.Cleanup(func() { cancel(); <-done })
 }
 
-// showK waits until the agent's K meets the condition and returns how the page then shows it.
+// showK waits until the route's K (requests per member between two beats) meets the condition, and
+// returns the cell that shows it on the status page.
 func showK(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) (cell kCell) {
 	t.Helper()
 	lab.Eventually(t, 20*time.Second, func() error {

@@ -151,15 +151,16 @@ func TestStatusPage(t *testing.T) {
 			www1.signal(t, syscall.SIGCONT)
 			shows("#map", `^map as seen by www1.* 2 of 3 `, 0)
 			www1.signal(t, end)
-			// With no verdict after it.
+			// The page must show that it has no data and point to www2, without its usual
+			// assessment of the cluster.
 			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second)
 		}
 		return nil
 	}))
 }
 
-// A released agent accepts beats with parts that contain only the traffic of 64 farms. The status
-// page lists that agent as not counted.
+// An agent from an earlier release must accept beats that carry traffic figures for 64 farms. It
+// reports no such figures itself, so the status page must list it as not counted.
 func TestStatusPageWithReleasedAgent(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -95,8 +95,9 @@ func fetchText(url string) (string, error) {
 	return string(body), err
 }
 
-// TestTracingWithRealCollector follows the parents from the application's traceparent to the root,
-// through a front and a member's agent, which is the current one or a released one.
+// TestTracingWithRealCollector sends a request through a load balancer and a member's agent. The
+// spans that the collector receives must form a chain from the traceparent that the application
+// sees up to the root span. The member runs either the current version or an earlier release.
 func TestTracingWithRealCollector(t *testing.T) {
 	lab.Need(t)
 	collector, endpoint := startCollector(t)

@@ -47,7 +47,8 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	h.must(err)
 	conn.Close()
 
-	// The first process does not block a restart, and removes nothing when it finally exits.
+	// The original process is still running. It must not block a restart of the agent, nor remove
+	// the new agent's files when it finally exits.
 	last := h.pid()
 	h.must(syscall.Kill(last, syscall.SIGTERM))
 	h.until("the agent has ended", func() bool { return hasEnded(last) })
@@ -139,8 +140,8 @@ func TestUpgradeToAProgramThatHangs(t *testing.T) {
 	h.do("drain")
 }
 
-// engineWith returns the settings for an Athena API at the URL with the given number of static
-// servers, named app0 and so on.
+// engineWith returns the settings for an Athena API and the given number of static servers, named
+// app0, app1 and so on. It also returns the API's URL.
 func engineWith(physicals int) (text, url string) {
 	addr := ownAddress()
 	text = fmt.Sprintf("[athena]\nlisten = %q\n[[farm]]\nname = \"jobs\"\nmember = [\n", addr)
@@ -220,10 +221,11 @@ func TestUpgradeUnderAServiceManager(t *testing.T) {
 	}
 }
 
-// socketPassed tells an agent about its inherited socket, as backhand.socket does.
+// socketPassed is a shell command that tells an agent about its inherited socket, as systemd does
+// for backhand.socket.
 const socketPassed = "export LISTEN_PID=$$ LISTEN_FDS=1"
 
-// socket opens the host's port.
+// socket listens on the host's address and returns the socket as a file that an agent can inherit.
 func (h *installed) socket() *os.File {
 	ln, err := net.Listen("tcp", h.addr)
 	h.must(err)
@@ -234,8 +236,8 @@ func (h *installed) socket() *os.File {
 	return f
 }
 
-// hopping returns a configuration, without the transport, that sends every request to another host
-// as a signed hop.
+// hopping returns a configuration that forwards every request, with a signature, to the agent on
+// another host. The caller must append the settings for a gossip transport.
 func hopping(t *testing.T, interval string) string {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(agenttest.BuildAgent(t), "keygen", keys).CombinedOutput(); err != nil {
@@ -249,8 +251,8 @@ func onLoopback(t *testing.T) string {
 	return fmt.Sprintf("send = [\"239.255.221.20:%s,0\"]\ninterface = \"lo\"\n", freePort(t))
 }
 
-// Requests in both directions wait for their response headers for more beats than a node may be
-// silent or a signature stays valid.
+// Upgrading an agent must not disturb its peers. Requests in both directions stay in flight during
+// the upgrade, for longer than a node may be silent and longer than a request's signature is valid.
 func TestPeersNoticeNoUpgrade(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -278,7 +280,8 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 	there, back, load := one.begin("/slow", two), two.begin("/slow", one), newCustomers(t, one, two)
 
 	one.write(text + takenListener(t))
-	// It has already stopped sending beats.
+	// This upgrade fails after the old process has stopped sending beats. The process must resume
+	// sending them.
 	if _, out := one.command("upgrade"); !strings.Contains(out, "the port is in use") {
 		t.Fatal(out)
 	}
@@ -302,8 +305,10 @@ func upgradeBesideAPeer(t *testing.T, transport string) {
 	}
 }
 
-// Only the new process receives beats, but the old one must see the members of its held requests
-// return. The hold outlasts the client's timeout, so its expiry cannot release them.
+// Requests that are held until a member is available must complete after an upgrade. The old
+// process must therefore learn that the member is back, although only the new process receives
+// beats. The hold time is longer than the client's timeout, so the test cannot pass by the hold
+// expiring.
 func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -339,8 +344,9 @@ func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 	go func() { _ = static.Serve(ln) }()
 }
 
-// Released agents do not support upgrade. They are restarted one by one with their sockets held
-// open, and upgraded from then on.
+// The earlier release that this test starts from has no upgrade command. Its agents are therefore
+// restarted one by one while their sockets are held open. After that, the upgrade command must
+// work.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	lab.Long(t)
 	released := agenttest.BuildReleased(t)

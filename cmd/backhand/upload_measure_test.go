@@ -75,9 +75,10 @@ func measureUpload(t *testing.T, addr string, body []byte) (bytesPerSecond float
 	return float64(len(body)) / time.Since(began).Seconds(), up.Load()
 }
 
-// TestMeasureUpload prints the throughput of one HTTP/2 upload on a long round trip. The delay is
-// added above TCP, so only HTTP/2 flow control and the CPU limit the result. By default nginx
-// stores the whole body in a file first; when it streams, its buffer is its window.
+// TestMeasureUpload prints the throughput of one HTTP/2 upload over a connection with high latency.
+// A relay adds the delay above TCP, so only HTTP/2 flow control and the CPU limit the result.
+// nginx, measured for comparison, by default stores the whole body in a file first. When it streams
+// the body instead, its buffer size is its flow control window.
 func TestMeasureUpload(t *testing.T) {
 	lab.Need(t, "nginx")
 	h := install(t, "www1", "")

@@ -103,10 +103,10 @@ farm = %[1]q
 	return text
 }
 
-// This test runs Apache, nginx and php-fpm with the manual's configurations, behind a load balancer
-// that the agents trust. With X-Forwarded-For and both PROXY protocol versions, it checks the
-// client address that they see and that their health checks pass. It also checks the reported
-// numbers of workers.
+// knowsWebServers runs Apache, nginx and php-fpm with the manual's configurations, behind a load
+// balancer that the agents trust. With X-Forwarded-For and with both PROXY protocol versions, the
+// servers must see the right client address and pass their health checks. The agents must also
+// report the right numbers of workers.
 func knowsWebServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php", "nginx", "php-fpm")
 	c := neighbourhood(t, 2)
@@ -124,8 +124,8 @@ func knowsWebServers(t *testing.T) {
 		block := strings.Replace(inManual(t, "nginx", "fpm-status"), "location = /fpm-status", "location = "+path, 1)
 		return regexp.MustCompile(`unix:\S+;`).ReplaceAllLiteralString(block, "unix:"+socket+";")
 	}
-	// On the PROXY protocol port the real address has another source, so it needs a separate
-	// server.
+	// nginx needs two server blocks: one takes the client's address from a header, and the other
+	// from the PROXY protocol.
 	byHeader, byProxy := here(inManual(t, "nginx", "10.58.5.0/24")), inManual(t, "nginx", "proxy_protocol")
 	whoami := "location = /whoami.php { default_type text/plain; return 200 \"label: x\\nremote_addr: $remote_addr\\n\"; }\n"
 	agenttest.StartNginx(t, nginx, site(byHeader+fpm("/grows", grows)+fpm("/fixed", fixed)+

@@ -33,8 +33,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// wildcardCA is pebble and Knot on one lab host. Knot serves the zone example.com, and pebble
-// validates DNS-01 challenges there. A test needs "root", "ip", "nft" and "knot".
+// wildcardCA runs the test CA pebble and the name server Knot on one lab host. Knot serves the zone
+// example.com, in which pebble validates DNS-01 challenges. A test that uses it must call lab.Need
+// with "root", "ip", "nft" and "knot".
 type wildcardCA struct {
 	roots  *x509.CertPool // for clients of the agents
 	issuer *x509.Certificate
@@ -100,12 +101,14 @@ func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
 	}
 	c.knot = host.Forward(t, host.Addr.String()+":53")
 
-	// t.Setenv would rule out parallel tests, and only pebble reads these.
+	// Use os.Setenv, because t.Setenv is not allowed in parallel tests. Only pebble reads these
+	// variables.
 	os.Setenv("PEBBLE_VA_NOSLEEP", "1")
 	os.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
 	os.Setenv("PEBBLE_AUTHZREUSE", "0")
 	quiet := log.New(io.Discard, "", 0)
-	// The agent waits a thousandth of the lifetime between orders and between ARI queries.
+	// Use short-lived certificates to keep the test fast. The agent waits a thousandth of a
+	// certificate's lifetime between orders, and between queries for renewal information (ARI).
 	signer := ca.New(quiet, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: 2000}})
 	web := wfe.New(quiet, c.store, va.New(quiet, 0, 0, false, c.knot, c.store), signer, []string{"ca.example.com"}, false, false, 0, 0)
 	c.roots.AppendCertsFromPEM(signer.GetRootCert(0).PEM())
@@ -131,7 +134,8 @@ func startWildcardCA(t *testing.T, host *lab.Host) *wildcardCA {
 	return c
 }
 
-// promptRetry replaces the six hours that pebble asks clients to wait between ARI queries.
+// promptRetry is a ResponseWriter that shortens pebble's Retry-After header, which would make
+// clients wait six hours between queries for renewal information (ARI).
 type promptRetry struct{ http.ResponseWriter }
 
 func (w promptRetry) WriteHeader(status int) {
@@ -160,7 +164,8 @@ func (c *wildcardCA) write(name, text string) {
 	}
 }
 
-// acmeTable returns [acme] for an agent. Sharing also needs gossip.keys.
+// acmeTable returns the [acme] table for an agent that uses this CA. Agents share certificates only
+// if they also have gossip.keys.
 func (c *wildcardCA) acmeTable() string {
 	return fmt.Sprintf("[acme]\ndirectory = 'https://%s/dir'\nca = '%s/ca.pem'\nsecret = '%[2]s/secret'\n", c.host.Addr, c.dir)
 }

@@ -39,8 +39,9 @@ address = ":443"
 certificates = ["auto"]
 `
 
-// Host 1 has the lowest id and no credentials, host 2 has credentials, and host 3 is a release
-// without wildcards.
+// The test orders a wildcard certificate in a mixed cluster. Host 1 has the lowest node ID but no
+// DNS credentials. Host 2 has the credentials, and host 3 runs release 1.2, which does not support
+// wildcards.
 func TestWildcardCertificateWithKnot(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "knot")
 	program, released, dir := agenttest.BuildAgent(t), buildRelease(t, "1.2"), t.TempDir()
@@ -74,7 +75,8 @@ func TestWildcardCertificateWithKnot(t *testing.T) {
 	fronts := []*lab.Host{l.Host(1), l.Host(2)}
 	receiver := start(1, program, sites, ca.dnsTable(false))
 
-	// The first process is killed while it waits with a record in the zone.
+	// Make the first process on host 2 wait after adding its challenge record, so that the test can
+	// kill it at that point.
 	orderer := start(2, program, sites, ca.dnsTable(true)+"propagation_delay = '1h'\n")
 	lab.Eventually(t, time.Minute, func() error {
 		if len(ca.challengeRecords()) == 0 {

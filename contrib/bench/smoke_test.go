@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// TestMain lets the test binary act as the bench command, which starts itself as launcher and load
-// generator, and as the origin in place of nginx.
+// TestMain lets the test binary stand in for other programs when it is started with arguments. It
+// acts as the bench command's launcher and load generator, and replaces nginx as the origin server.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
@@ -31,7 +31,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// origin serves the origin's paths until the process is killed. body is the response for /1k.
+// origin runs a test origin server on the given addresses until the process is killed. The body
+// argument is the response for the path /1k.
 func origin(body string, addrs []string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /1k", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) })
@@ -76,7 +77,8 @@ func newTestBench(t *testing.T, args ...string) *bench {
 	return b
 }
 
-// testFor returns the test of a test bench that suits the row.
+// testFor returns the load test whose protocol matches the benchmark row: HTTP/3, TLS or plain
+// HTTP.
 func (b *bench) testFor(r row) test {
 	if r.http3 {
 		return b.opt.tests[2]
@@ -103,8 +105,8 @@ func (l *logger) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Every row runs with backhand built from this clone, which also checks the generated configuration
-// files.
+// Every row of the benchmark must run with a backhand binary built from this repository. This also
+// checks that backhand accepts the generated configuration files.
 func TestEveryRow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds backhand, skipped by -short")
@@ -250,7 +252,8 @@ func TestRepetitionsArePairedAcrossRestarts(t *testing.T) {
 	}
 }
 
-// Both sources of CPU time show an increase when the server is under load.
+// The measured CPU time of a server must increase under load, whether it is read from /proc or from
+// the automatically chosen source.
 func TestCPUTimeIsAccounted(t *testing.T) {
 	for _, where := range []string{"proc", "auto"} {
 		t.Run(where, func(t *testing.T) {

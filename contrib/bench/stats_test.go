@@ -26,7 +26,8 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// samplesOf returns one sample per repetition with the given values of a metric.
+// samplesOf returns one sample for each value in figures, as if from successive repetitions. The
+// value is stored as the metric named key.
 func samplesOf(row, test, proxy, key string, figures ...float64) (all []sample) {
 	for rep, v := range figures {
 		all = append(all, sample{Row: row, Test: test, Proxy: proxy, Rep: rep, Values: map[string]float64{key: v}})
@@ -36,7 +37,8 @@ func samplesOf(row, test, proxy, key string, figures ...float64) (all []sample) 
 
 func TestRatiosArePairedByRepetition(t *testing.T) {
 	a, b := series{"four", "k64", backhandName}, series{"four", "k64", "haproxy"}
-	// The machine becomes two, then four times slower, which does not affect the ratio.
+	// The machine slows down in later repetitions. That affects both proxies equally, so it must
+	// not change the ratio of their results.
 	mine := samplesOf("four", "k64", backhandName, "cpu", 10, 22, 36, 40)
 	theirs := samplesOf("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
 	others := samplesOf("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
@@ -95,7 +97,8 @@ func TestReport(t *testing.T) {
 }
 
 func TestConfidenceInterval(t *testing.T) {
-	// The critical values of the two-sided sign test at 5%.
+	// The expected values are the critical values of a two-sided sign test at the 5% level, by
+	// sample size.
 	for n, want := range map[int]int{1: 0, 6: 0, 8: 0, 9: 1, 12: 2, 20: 5, 50: 17, 100: 39, 2000: 955} {
 		if got := countOutsideInterval(n); got != want {
 			t.Errorf("%d values: %d beyond each end, want %d", n, got, want)

@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// These settings shorten the balancing benchmark to two minutes: four fronts, a few seconds per
-// policy, and requests twice as long, which halves the CPU time. Such short runs need wide bounds.
-// Use the testbed command for real results.
+// These settings shorten the balancing benchmark to two minutes. Each policy runs for only a few
+// seconds, and requests take twice as long as usual, which halves the CPU time. Such short runs are
+// imprecise, so use the testbed command for real results.
 const (
 	shortMean    = "100ms"
 	shortSecs    = 14
@@ -43,8 +43,8 @@ func TestAutoBeatsLeastConn(t *testing.T) {
 	})
 }
 
-// Every policy accepts its generated configuration, serves all requests, uses all members and is
-// supported by the simulator.
+// Each of backhand's balancing policies must start with its generated configuration, serve all
+// requests and use all members. The simulator must support each policy too.
 func TestBackhandPolicies(t *testing.T) {
 	checkPoliciesServe(t, keyIdeal, keyAuto, keySeed, keySeedBusy)
 }
@@ -83,8 +83,9 @@ func TestFailingMemberIsDetected(t *testing.T) {
 	}
 }
 
-// compareAuto measures auto and another policy with four fronts. A busy machine costs auto more
-// than the others, so a void measurement can pass. If it fails the check, it is repeated.
+// compareAuto measures auto and the given policy with four load balancers, and passes both results
+// to check. If check fails and the machine was too busy for a valid measurement, it measures again.
+// A busy machine hurts auto most, so a passing result always counts.
 func compareAuto(t *testing.T, policy string, check func(auto, other sample) error) {
 	t.Helper()
 	var err error
@@ -108,7 +109,7 @@ func compareAuto(t *testing.T, policy string, check func(auto, other sample) err
 	skipOrFail(t, fmt.Errorf("the machine is too busy to judge: %w", err))
 }
 
-// results holds the output of a run with one repetition and one group.
+// results holds the measured and simulated results of one run of the testbed command.
 type results struct {
 	Samples, Simulated samples
 	Loss               []lossRow
@@ -133,8 +134,8 @@ func (r results) at(t *testing.T, policy string) sample {
 	return s
 }
 
-// command runs the testbed with the agent from this clone. Both are built without the race
-// detector.
+// command runs the testbed command with the given arguments and returns its results. It builds the
+// testbed and the agent from this repository, without the race detector.
 func command(t *testing.T, args ...string) (r results) {
 	t.Helper()
 	if testing.Short() && !wantAll() {

@@ -133,8 +133,8 @@ func TestAgentFile(t *testing.T) {
 	}
 }
 
-// Real agents run on hosts that lose beats. Every node sees every other, the measured loss matches
-// the configured one, and no request fails.
+// The test runs real agents on hosts that drop some of the beats. Every node must see all others,
+// the measured packet loss must match the configured loss, and no request may fail.
 func TestPacketLossScenario(t *testing.T) {
 	r := command(t, "-scenarios", keyLoss, "-secs", "5", "-warm", "1")
 	if len(r.Loss) != 2 {

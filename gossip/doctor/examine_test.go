@@ -26,7 +26,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// testbed is an in-memory network with peers and a doctor at 10.58.4.1.
+// testbed is an in-memory network with peer agents. The doctor command under test runs at
+// 10.58.4.1.
 type testbed struct {
 	t       *testing.T
 	network *gossiptest.Network
@@ -141,10 +142,11 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 			t.Error(r.Verdict)
 		}
 		f := b.x.facts
-		if l := f.Links[0]; l.Sent != 5 || l.Own != 5 { // at 0, 0.2, 0.4, 1.4 and 2.4 s
+		if l := f.Links[0]; l.Sent != 5 || l.Own != 5 { // beats are sent at 0, 0.2, 0.4, 1.4 and 2.4 s
 			t.Errorf("sent %d beats and received %d back, want 5 of each", l.Sent, l.Own)
 		}
-		// The doctor must announce itself so that no peer can choose it as a member.
+		// The doctor announces itself as a leaving node without farms, so that no peer sends it
+		// requests.
 		for from, g := range b.peers {
 			nodes := g.Nodes(time.Now())
 			i := slices.IndexFunc(nodes, func(n *node.Node) bool { return n.ID == b.x.doctorID })
@@ -157,8 +159,8 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 				t.Errorf("%s sees the doctor as %+v", from, n)
 			}
 		}
-		// Each peer replies at once to the doctor's first beats, which are 200 ms apart. Regular
-		// beats alone would be 3 or 4.
+		// Each peer must reply at once to the doctor's first beats. Without those replies, the
+		// doctor would receive only 3 or 4 regular beats from each peer.
 		for _, s := range f.Links[0].Sources {
 			if s.Count[kindAccepted] < 5 {
 				t.Errorf("%v sent %d beats, want at least 5", s.From, s.Count[kindAccepted])
@@ -234,7 +236,8 @@ func TestExamineWithoutPeers(t *testing.T) {
 	}
 }
 
-// A peer can announce any address. The doctor connects only to accepted ones.
+// A peer can announce any address, so the doctor must connect only to addresses within the accepted
+// networks.
 func TestExamineQueriesOnlyAcceptedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t)

@@ -15,7 +15,7 @@ func prefix(s string) netip.Prefix     { return netip.MustParsePrefix(s) }
 
 const groupText = "239.255.221.20:4445,1"
 
-// www returns the announcement of peer i.
+// www returns the information that the doctor would have received from the peer at 10.58.4.i.
 func www(i byte) Heard {
 	a := netip.AddrFrom4([4]byte{10, 58, 4, i})
 	return Heard{
@@ -23,15 +23,16 @@ func www(i byte) Heard {
 	}
 }
 
-// beats returns a source of n datagrams of one kind. For accepted beats, nodes are the senders.
+// beats returns a Source that has sent n datagrams of kind k from the given address. For accepted
+// beats, the nodes argument lists the nodes that sent them.
 func beats(from string, k datagramKind, n int, nodes ...Heard) Source {
 	s := Source{From: addr(from), Nodes: nodes}
 	s.Count[k] = n
 	return s
 }
 
-// healthy returns the facts of a host www1 that exchanges beats with www2 and www3. No agent runs
-// on it.
+// healthy returns the Facts that the doctor would collect on a host, www1, with a working network.
+// The host exchanges beats with www2 and www3 but does not run an agent.
 func healthy() *Facts {
 	const up = net.FlagUp | net.FlagRunning
 	group, err := gossip.ParseDestination(groupText)
@@ -78,7 +79,7 @@ func (f *Facts) withoutPeers() *Facts {
 	return f
 }
 
-// withAgent adds a running agent that knows the same peers.
+// withAgent adds a running local agent to f. The agent knows the same peers as the doctor.
 func (f *Facts) withAgent() *Facts {
 	f.Agent = &Agent{
 		ID: node.ID{1}.String(), Name: "www1", Cluster: "web", State: "up", ConfigHash: f.Hash, Uptime: 10 * time.Minute, Sent: 5,

@@ -18,8 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
 
-// judged lists changes to the healthy facts and the checks that must then fail. The reports are in
-// testdata/judge.txt, under the names of the cases.
+// judged holds the test cases for Judge. Each case modifies the Facts of a healthy host and lists
+// the checks that must then fail. The expected reports are in testdata/judge.txt.
 var judged = []struct {
 	name   string
 	change func(f *Facts)
@@ -262,7 +262,7 @@ func (f *Facts) withKey(id uint8) *Facts {
 	return f
 }
 
-// unreadable changes the beats of all peers to kind k.
+// unreadable replaces each peer's beats with datagrams of kind k that carry the given key ID.
 func (f *Facts) unreadable(k datagramKind, key uint8) *Facts {
 	f.Answers = nil
 	for i, s := range f.Links[0].Sources {
@@ -296,8 +296,8 @@ func (f *Facts) toPeers() *Facts {
 	return f
 }
 
-// toSeeds switches to memberlist with two seeds. The arguments are their dial errors, or empty for
-// success.
+// toSeeds changes f to use the memberlist transport with the seeds 10.58.4.2 and 10.58.4.3. Each
+// argument is the error from dialing one seed, or empty for success.
 func (f *Facts) toSeeds(two, three string) *Facts {
 	f.Send, f.Links = nil, nil
 	f.Members = true
@@ -347,7 +347,8 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// Judge depends only on the facts, does not modify them, and tolerates missing ones.
+// Judge must depend only on the Facts that it is given, must not modify them, and must tolerate
+// missing fields.
 func TestJudgeIsPure(t *testing.T) {
 	for _, c := range judged {
 		f := healthy()

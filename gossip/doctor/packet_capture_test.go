@@ -27,7 +27,8 @@ func packet6(protocol byte, port uint16) []byte {
 	return b
 }
 
-// In production the kernel runs these filters. The test uses the VM of x/net/bpf.
+// The BPF filters must accept only the intended packets. The test runs them in the virtual machine
+// of x/net/bpf instead of the kernel.
 func TestBPFFilters(t *testing.T) {
 	for _, c := range []struct {
 		name   string

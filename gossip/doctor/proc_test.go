@@ -19,8 +19,8 @@ const (
 	routeText = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT                   \n" +
 		"eth1\t00000000\t0104A8C0\t0003\t0\t0\t100\t00000000\t0\t0\t0   \n" +
 		"eth0\t00043A0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0   \n" +
-		"eth0\t0000A8C0\t00000000\t0000\t0\t0\t0\t0000FFFF\t0\t0\t0   \n" + // down
-		"*\t004DA8C0\t00000000\t0201\t0\t0\t0\t00FFFFFF\t0\t0\t0   \n" // unreachable
+		"eth0\t0000A8C0\t00000000\t0000\t0\t0\t0\t0000FFFF\t0\t0\t0   \n" + // a route that is down
+		"*\t004DA8C0\t00000000\t0201\t0\t0\t0\t00FFFFFF\t0\t0\t0   \n" // a route of type unreachable
 	netstatText = "TcpExt: SyncookiesSent IPReversePathFilter TCPTimeWaitOverflow\nTcpExt: 1 42 3\nIpExt: InNoRoutes\nIpExt: 9\n"
 	snmpText    = "Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors\nUdp: 10 11 12 13 14\nUdpLite: RcvbufErrors\nUdpLite: 99\n"
 	udpText     = "   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref pointer drops\n" +

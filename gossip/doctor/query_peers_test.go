@@ -62,7 +62,8 @@ func TestParseStatusPage(t *testing.T) {
 	}
 }
 
-// Only a few of a page's drop counters are kept, and their names are truncated.
+// A peer's status page is untrusted, so the parser must keep only a few of its counters of dropped
+// datagrams and must truncate their names.
 func TestParseStatusPageIsBounded(t *testing.T) {
 	counts := strings.Repeat(`{"name": "`+strings.Repeat("x", 1000)+`", "n": 1},`, 1000)
 	var a Answer

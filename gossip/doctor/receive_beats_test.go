@@ -28,7 +28,7 @@ func beatDatagram(t *testing.T, h Heard, cluster string, keys *wire.Keyring) []b
 	return parts[0]
 }
 
-// noteDatagram returns a note from the node id.
+// noteDatagram returns a datagram that contains a wire.Note from the node with the given ID.
 func noteDatagram(t *testing.T, id node.ID, keys *wire.Keyring) []byte {
 	t.Helper()
 	b, err := wire.AppendNote(nil, &wire.Note{ID: id, Boot: 1, Sequence: 1, Payload: []byte("a note")}, wire.HashCluster("web"), keys)
@@ -140,7 +140,8 @@ func TestDatagramCounterIsBounded(t *testing.T) {
 	}
 }
 
-// Only the first part of a beat lists the node's keys.
+// A large beat is split into several datagrams, and only the first lists the node's keys. The later
+// datagrams must not erase that list.
 func TestLaterBeatPartsPreserveKeyList(t *testing.T) {
 	h := www(2)
 	h.Keys = []node.KeyMark{{ID: 1, Mark: 7}}

@@ -27,7 +27,8 @@ func webTable() *hostTable {
 	return t
 }
 
-// names returns the sorted names of the hosts that the table adds to the given nodes.
+// names returns the sorted names of the hosts that the table reports in addition to the given
+// nodes.
 func names(t *hostTable, now time.Time, nodes ...*node.Node) []string {
 	var out []string
 	for _, n := range t.appendNodes(nodes, now, nil)[len(nodes):] {

@@ -121,8 +121,8 @@ func TestAnnounceKeepsHostEligibleInApache(t *testing.T) {
 	}
 }
 
-// Every accepted message is within the limits, survives a round trip, and has the same values for a
-// lenient query parser. More seeds are in testdata.
+// FuzzParse checks that every message that Parse accepts is within the limits and survives a round
+// trip. It also compares the parsed values with those from url.ParseQuery.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("v=1&ready=75&busy=0"))
 	f.Add([]byte("port=8080&busy=4&x=y&ready=3&v=1"))
@@ -142,8 +142,8 @@ func FuzzParse(f *testing.F) {
 		if again, err := Parse(m.Append(nil)); err != nil || again != m {
 			t.Errorf("%q parses as %+v, but the round trip gives %+v, %v", b, m, again, err)
 		}
-		// url.ParseQuery skips pairs that it cannot parse, but the keys checked here are always
-		// valid.
+		// Ignore the error: url.ParseQuery skips malformed pairs and still returns the three
+		// checked below.
 		q, _ := url.ParseQuery(strings.ReplaceAll(string(b), ";", "%3B"))
 		if q.Get("v") != "1" || q.Get("ready") != strconv.Itoa(m.Ready) || q.Get("busy") != strconv.Itoa(m.Busy) {
 			t.Errorf("%q parses as %+v, but url.ParseQuery gives %v", b, m, q)

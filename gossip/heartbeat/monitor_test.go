@@ -24,7 +24,7 @@ type fixture struct {
 	*Monitor
 	network *gossiptest.Network
 	log     *logBuffer
-	self    atomic.Pointer[Message] // the message that it announces
+	self    atomic.Pointer[Message] // the message that the Monitor announces
 	changed atomic.Int64            // number of Changed calls
 	stop    context.CancelFunc
 	done    chan error
@@ -127,8 +127,8 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 				sent[string(buf[:n])]++
 			}
 		}
-		// One announcement per second, plus a final one. The first may have been sent before the
-		// other transport existed.
+		// Expect one announcement per second. The first one may be missing, because it can be sent
+		// before the test starts to listen.
 		if n := sent["v=1&ready=3&busy=1"]; n != 9 && n != 10 {
 			t.Errorf("announced %d times in 9.5 s, want 9 or 10", n)
 		}
@@ -138,8 +138,8 @@ func TestMonitorSendsAndReceives(t *testing.T) {
 	})
 }
 
-// Apache still sends requests to its last member at ready=0, but none to a member that has been
-// silent for 10 s.
+// A host without workers must stop sending heartbeats. Announcing ready=0 is not enough, because
+// Apache still sends requests to such a host if it is the only one left.
 func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
@@ -286,7 +286,7 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 	})
 }
 
-// deaf is a transport whose network can be taken down.
+// deaf is a transport that can simulate a network outage.
 type deaf struct {
 	gossip.Transport
 	mu   sync.Mutex

@@ -71,8 +71,8 @@ func newNetwork(t *testing.T) *network {
 	return newLoneNetwork(t)
 }
 
-// newLoneNetwork returns a network for a test that inspects all goroutines and so cannot be
-// parallel.
+// newLoneNetwork is like newNetwork but does not mark the test as parallel. Use it in tests that
+// inspect all goroutines.
 func newLoneNetwork(t *testing.T) *network {
 	if testing.Short() {
 		t.Skip("slow test with real sockets, skipped by -short")
@@ -138,7 +138,7 @@ func (n *node) listen() {
 	}
 }
 
-// hasHeard reports whether text was received from the beat socket of from.
+// hasHeard reports whether n has received the given text from the other node.
 func (n *node) hasHeard(text string, from *node) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -177,7 +177,7 @@ func within(t *testing.T, d time.Duration, what string, holds func() bool) {
 	}
 }
 
-// waitForMesh waits until each node's fanout is the number of other nodes.
+// waitForMesh waits until each node sends its beats to all the other nodes.
 func waitForMesh(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -201,7 +201,7 @@ func checkDelivery(t *testing.T, nodes ...*node) {
 	}
 }
 
-// key returns a key that depends only on id and salt.
+// key returns a fixed test key with the given ID. Different salts give different secrets.
 func key(id uint8, salt byte) wire.Key {
 	k := wire.Key{ID: id}
 	for i := range k.Secret {

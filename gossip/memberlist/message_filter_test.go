@@ -40,7 +40,7 @@ func TestFilterPacket(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		packet              []byte
-		mayPlain, maySealed bool // accepted if encryption is optional; if it is required
+		mayPlain, maySealed bool // whether accepted with optional and with required encryption
 	}{
 		{"ping", labeled(pingMsg, 0x80), true, false},
 		{"alive message", labeled(aliveMsg, 0x80), true, false},
@@ -90,7 +90,8 @@ func message(t testing.TB, kind byte, body any) []byte {
 	return b.Bytes()
 }
 
-// state returns the header of a push-pull stream.
+// state returns the header of a memberlist push-pull message. The header declares the given number
+// of nodes and the given length of user state.
 func state(t testing.TB, nodes, user int) []byte {
 	t.Helper()
 	return message(t, pushPullMsg, &struct {

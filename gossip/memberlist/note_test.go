@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// The transport carries notes like beats. Every agent receives each note once, including agents
-// that are not in the sender's configuration.
+// The memberlist transport must deliver one-off messages (notes) as well as beats. Every agent
+// receives each note once, even if the sender's configuration does not list that agent.
 func TestNotes(t *testing.T) {
 	net := newNetwork(t)
 	keys := ring(t, wire.Enforce, key(1, 7))

@@ -22,13 +22,13 @@ func testRoster() (*roster, *time.Time) {
 	return r, &now
 }
 
-// nodeAt returns the library's node for a member at the address.
+// nodeAt returns a hashicorp/memberlist Node with the given address.
 func nodeAt(at string) *hashicorp.Node {
 	a := netip.MustParseAddrPort(at)
 	return &hashicorp.Node{Name: at, Addr: net.IP(a.Addr().AsSlice()), Port: a.Port(), Meta: appendMeta(nil, a.Port()+1)}
 }
 
-// alive makes the calls that the library makes for an alive message.
+// alive calls the roster's callbacks as the memberlist library does when it learns that n is alive.
 func (r *roster) alive(n *hashicorp.Node) error {
 	if err := r.NotifyAlive(n); err != nil {
 		return err

@@ -164,8 +164,8 @@ func TestSeedsByName(t *testing.T) {
 		t.Run(seed.String(), func(t *testing.T) {
 			net := newNetwork(t)
 			with := func(c *Config) {
-				// Like a headless service, the name resolves to all members, including this one and
-				// one that is gone.
+				// As with a Kubernetes headless service, the name resolves to the addresses of all
+				// members. These include the local node and a node that no longer exists.
 				c.Resolver = names{"members.test": {net.addr(1), net.addr(2), net.addr(9)}}
 			}
 			a := net.start(1, []gossip.Peer{seed}, with)
@@ -183,7 +183,8 @@ func TestMemberLeaves(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	// Failure detection takes at least 4 s, so only the leave message can meet this deadline.
+	// Wait only 3 s. Detecting a failed node takes at least 4 s, so success proves that the peers
+	// received the leave message.
 	within(t, 3*time.Second, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
 	checkDelivery(t, a, b)
 
@@ -204,8 +205,8 @@ func TestMemberIsKilled(t *testing.T) {
 	eventually(t, "the others stop sending to the node", func() bool { return a.Fanout() == 1 && b.Fanout() == 1 })
 	checkDelivery(t, a, b)
 
-	// The seed dies too and restarts without seeds of its own. The remaining node must reconnect to
-	// it.
+	// Kill the seed node too, and restart it with an empty seed list. The remaining node must
+	// reconnect to it.
 	a.kill()
 	eventually(t, "the remaining node has no peers", func() bool { return b.Fanout() == 0 })
 	back := net.start(1, nil)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// serve sends a batch of requests at once and ends each after its time. It returns when the last
-// one has ended.
+// serve records a batch of requests that all start at the given time, one for each duration in
+// seconds. It returns the time at which the last request ends.
 func serve(m *Meter, from float64, seconds ...float64) float64 {
 	all, _ := admit(m, at(from), 1, len(seconds))
 	sorted := slices.Sorted(slices.Values(seconds))
@@ -51,7 +51,8 @@ func TestLearnedCapacityIsKeptUntilTheGuessChanges(t *testing.T) {
 	}
 }
 
-// The origin takes 0.1 s for every request. The rest of the time is spent waiting for the client.
+// Time spent waiting for slow clients must not lower the meter's estimate of the origin's capacity.
+// The origin itself takes 0.1 s for every request.
 func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
 	m, now := learningMeter(4), 0.0
 	for range 40 {
@@ -71,7 +72,8 @@ func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
 	}
 }
 
-// Cold workers are slow while many requests are active, but those requests overtake each other.
+// Slow responses under load must lower the capacity estimate only if the requests finish in order.
+// If they overtake each other, they ran in parallel and did not wait in a queue.
 func TestSlownessIsNotLearnedAsLowCapacity(t *testing.T) {
 	for overtaken, want := range map[float64]float64{0: 1, 3: 4} {
 		var f capacityFit

@@ -75,7 +75,8 @@ func TestFarmFallback(t *testing.T) {
 	}
 }
 
-// A farm uses only the fallback that is configured for its current state.
+// A farm has a separate fallback for each state, such as off and down. It must never use the
+// fallback of another state.
 func TestFallbacksDoNotSubstitute(t *testing.T) {
 	f := &Farm{FarmInfo: FarmInfo{
 		Standing: Standing{Off: true}, Forwards: Forwards{Down: Forward{Farm: "sorry"}},
@@ -106,8 +107,8 @@ func TestNoAnswer(t *testing.T) {
 	}
 }
 
-// The last resort consists of members that are down only because a health check got no response. It
-// excludes members that an operator took out of service.
+// As a last resort, a farm may use members that are down only because a health check got no
+// response. It must never use members that an operator took out of service.
 func TestLastResort(t *testing.T) {
 	now := start()
 	const refused = "connect: connection refused"

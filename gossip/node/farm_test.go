@@ -97,8 +97,8 @@ func TestRestartDiscardsLoadReport(t *testing.T) {
 }
 
 func TestHashesAreStable(t *testing.T) {
-	// If these values changed, old and new agents would choose different subsets and byHash members
-	// during an upgrade.
+	// These hash values must never change. Otherwise old and new agents would choose different
+	// members for bySubset and byHash during an upgrade.
 	if a, b := stableHash([]byte("web/app1")), Mix(1); a != 0xf5a87fa21671dd22 || b != 0x910a2dec89025cc1 {
 		t.Errorf("hashes changed: got %#x, %#x", a, b)
 	}

@@ -51,22 +51,22 @@ func TestHighWaterRisesAtOnceAndFallsSlowly(t *testing.T) {
 		want   float64
 	}{
 		{0, 1, 1},
-		{1, 30, 32},   // rises at once
-		{2, 1, 32},    // does not fall at once
-		{10.9, 1, 32}, // holds for ten minutes
+		{1, 30, 32},   // the high-water mark rises at once
+		{2, 1, 32},    // the mark does not fall at once
+		{10.9, 1, 32}, // the mark stays the same for ten minutes
 		{11, 1, 16},
-		{11.1, 1, 16}, // halves once per ten minutes
+		{11.1, 1, 16}, // the mark halves every ten minutes
 		{20.9, 1, 16},
 		{21, 1, 8},
 		{22, 5, 8},
-		{31, 5, 8}, // never below the current load
+		{31, 5, 8}, // the mark never falls below the current load
 		{32, 9, 16},
 		{41.9, 1, 16}, // a rise restarts the ten minutes
 		{42, 1, 8},
 		{52, 1, 4},
 		{62, 1, 2},
 		{72, 1, 1},
-		{82, 0, 1}, // never below one
+		{82, 0, 1}, // the mark never falls below 1
 		{81, 0, 1}, // clocks may go backwards
 	} {
 		now := start().Add(time.Duration(step.minute * float64(time.Minute)))

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// limitedMeter returns a meter with a limit of four, for an origin whose requests take 100 ms.
+// limitedMeter returns a meter that admits four concurrent requests and expects each to take 100
+// ms.
 func limitedMeter() *Meter {
 	m := NewMeter(2, at(0))
 	m.Configure(MeterOptions{Slots: 2, Protect: true}, at(0))
@@ -18,7 +19,8 @@ func limitedMeter() *Meter {
 	return m
 }
 
-// admit begins n requests of a class, and returns them with the number that were queued.
+// admit starts n requests of the given class. It returns the requests and how many of them were
+// queued.
 func admit(m *Meter, now time.Time, class uint64, n int) (all []Metered, queued int) {
 	all = make([]Metered, n)
 	for i := range all {
@@ -34,7 +36,7 @@ func TestQueueOrder(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		gaveUp int             // clients that gave up after 10 s
-		waits  []time.Duration // of the queued requests
+		waits  []time.Duration // waiting times of the queued requests
 		want   time.Duration
 	}{
 		{"the oldest goes first", 0, []time.Duration{9 * s, 5 * s, s}, 9 * s},
@@ -80,7 +82,8 @@ func TestClassThatKeepsItsSpeedIsNotQueued(t *testing.T) {
 	}
 }
 
-// This happens if the application calls itself through NAT, and its inner requests are queued.
+// The meter must lift its concurrency limit if no request completes under it. This can happen when
+// an application calls itself through NAT, and the nested requests wait in the queue.
 func TestLimitThatStopsThroughputIsLifted(t *testing.T) {
 	m := limitedMeter()
 	m.limiter.expectedThroughput = 20
@@ -116,8 +119,8 @@ func TestLimitRisesWhileResponsesStayQuick(t *testing.T) {
 func TestLimitIsIneffectiveOnlyWithClearEvidence(t *testing.T) {
 	for _, tc := range []struct {
 		name        string
-		concurrency int     // without the limit; 10 with it
-		speedup     float64 // with the limit
+		concurrency int     // concurrent requests when the limit of 10 is off
+		speedup     float64 // how much faster the origin is with the limit
 		want        bool
 	}{
 		{"a saturated origin", 40, 4, false},
@@ -135,12 +138,13 @@ func TestLimitIsIneffectiveOnlyWithClearEvidence(t *testing.T) {
 	}
 }
 
-// Nothing completes, so this is either a stall or an origin that works only for departed clients.
+// If no request completes for several seconds because all clients give up, the meter must set a
+// concurrency limit. It must not do so at once, because the cause could be a brief stall.
 func TestLastingCollapseSetsALimit(t *testing.T) {
 	m := limitedMeter()
 	m.limiter.limit, m.limiter.throughput, m.limiter.baselineSamples = 0, 20, 100
 	var all [][]Metered
-	for second := range 9 { // clients wait 3 s
+	for second := range 9 { // each client gives up after 3 s
 		batch, queued := admit(m, at(float64(second)), 1, 15)
 		if all = append(all, batch); second < 5 && queued > 0 || second == 8 && queued == 0 {
 			t.Errorf("after %d s, %d requests were queued", second, queued)
@@ -186,7 +190,7 @@ func TestCrowdOfLongPollsSetsNoLimit(t *testing.T) {
 func TestOverloadIsDetected(t *testing.T) {
 	for _, tc := range []struct {
 		name              string
-		baseline, perStep int // responses seen before; arrivals per 100 ms, which was 2
+		baseline, perStep int // number of earlier responses; arrivals per 100 ms (2 is normal)
 		want              bool
 	}{
 		{"a burst that gets no responses", 100, 8, true},

@@ -149,8 +149,8 @@ func TestLiveSetSweepsUnusedMembers(t *testing.T) {
 	}
 }
 
-// Died distinguishes requests that were in flight when a member crashed from connections that the
-// member closes later.
+// Died must distinguish requests that were in flight when a member crashed from connections that
+// the member closes later.
 func TestDied(t *testing.T) {
 	var l Live
 	at := func(ms int) time.Time { return start().Add(time.Duration(ms) * time.Millisecond) }

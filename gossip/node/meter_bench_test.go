@@ -28,8 +28,8 @@ func BenchmarkMeterAlone(b *testing.B) {
 	}
 }
 
-// BenchmarkMeterLoad measures a request from a peer: it passes a limit, reads the load and pauses
-// once.
+// BenchmarkMeterLoad measures the metering of a request forwarded by a peer. That includes checking
+// a limit, reading the load and pausing the request once.
 func BenchmarkMeterLoad(b *testing.B) {
 	m, now := NewMeter(4, start()), start()
 	m.SetPrior(100)

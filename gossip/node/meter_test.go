@@ -67,8 +67,8 @@ func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	}
 }
 
-// busy runs the given number of rounds of n concurrent requests that each take each seconds. It
-// returns the end time.
+// busy records consecutive rounds of n concurrent requests. The argument times is the number of
+// rounds, and each is the duration of a round in seconds. It returns the end time.
 func busy(m *Meter, n int, from, each float64, times int) float64 {
 	requests := make([]Metered, n)
 	for i := range times {
@@ -101,7 +101,8 @@ func TestMuIsTheRateOfOneBusySlot(t *testing.T) {
 				t.Errorf("Mu is %v before any request, want 0", s.Mu)
 			}
 			end := busy(m, row.n, 0, row.each, 300)
-			// A completion counts only at the end of its work, so allow a small error.
+			// Allow a 5% error in the service rate, because the meter counts a request only when it
+			// ends.
 			if s := read(m, at(end)); math.Abs(s.Mu-row.want) > 0.05*row.want {
 				t.Errorf("Mu is %v, want %v", s.Mu, row.want)
 			}
@@ -207,7 +208,8 @@ func TestMeterSetSlots(t *testing.T) {
 	if s.Slots != 2 || s.InFlight != 3 {
 		t.Errorf("%v slots, %d in flight; want 2 and 3", s.Slots, s.InFlight)
 	}
-	// The one completion took four slot-seconds, and older work has less weight.
+	// One request completed during four seconds of total slot time, which is a rate of 1/4. The
+	// estimate may be higher, because the meter gives older work less weight.
 	if s.Mu < 1/4. || s.Mu > 1/2. {
 		t.Errorf("Mu is %v, want 1/4 to 1/2", s.Mu)
 	}

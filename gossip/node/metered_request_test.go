@@ -12,7 +12,7 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		events   func(m *Meter)
-		wantMu   float64 // ignoring decay
+		wantMu   float64 // expected service rate, ignoring decay
 		inFlight int
 		average  float64
 	}{
@@ -59,7 +59,8 @@ func TestWaitingRequestIsInFlightButNotWork(t *testing.T) {
 			m := NewMeter(4, at(0))
 			row.events(m)
 			s := read(m, at(1))
-			// Allow for up to two decay steps between the work and its end.
+			// Allow a 40% error in the service rate, because the meter's averages may decay twice
+			// before the request ends.
 			if math.Abs(s.Mu-row.wantMu) > 0.4*row.wantMu || s.InFlight != row.inFlight || !near(s.Average, row.average) {
 				t.Errorf("Mu %v, %d in flight, %v on average; want %v, %d, %v",
 					s.Mu, s.InFlight, s.Average, row.wantMu, row.inFlight, row.average)

@@ -103,7 +103,8 @@ func TestFiguresAreDescribed(t *testing.T) {
 	}
 }
 
-// Pushed statistics work for physicals and nodes, and only with the "stat." prefix.
+// The statistics pushed for a static server or a node must be available as metrics, but only under
+// names with the prefix "stat.".
 func TestPushedFigures(t *testing.T) {
 	app := &Member{Physical: &Physical{Stats: []Stat{{Name: "load1", Value: 7}, {Name: "queue", Value: 3}}}}
 	www := &Member{Node: new(Node), Service: &Service{Pushed: []Stat{{Name: "queue", Value: 0}}}}
@@ -166,7 +167,8 @@ func TestLabelsOfMembers(t *testing.T) {
 	}
 }
 
-// Each farm carries this front's zone and the speed of the cluster's fastest host.
+// Each farm in a snapshot must record the zone of the local agent and the speed of the cluster's
+// fastest host.
 func TestFleetHasZoneAndFastest(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	one := func(id byte, zone string, speed float64, age time.Duration) *Node {

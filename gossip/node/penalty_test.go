@@ -24,7 +24,7 @@ func newTestFarm(members int) *testFarm {
 	return f
 }
 
-// advance takes a new snapshot after d.
+// advance moves the clock forward by d and takes a new snapshot.
 func (f *testFarm) advance(d time.Duration) {
 	f.parts.Taken = f.parts.Taken.Add(d)
 	f.Farm = NewSnapshot(f.parts).Farm("web")
@@ -37,8 +37,8 @@ func (f *testFarm) send(member int, path string, r Result, took time.Duration) {
 	l.End()
 }
 
-// rounds sends n requests to each member, with a snapshot after each round. The first member gives
-// the result r after took, and the others succeed after 100 ms.
+// rounds sends n requests to each member and takes a snapshot after each round. Requests to the
+// first member end with result r and the given duration. All others succeed after 100 ms.
 func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
 	for range n {
 		for i := 1; i < len(f.Members); i++ {
@@ -49,7 +49,7 @@ func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
 	}
 }
 
-// skip sends n requests to the second member.
+// skip records n successful requests to the second member, bypassing the first.
 func (f *testFarm) skip(n int, path string) {
 	for range n {
 		f.send(1, path, Completed, 0)
@@ -85,7 +85,7 @@ func TestClassesIgnoreTheRestOfThePath(t *testing.T) {
 func TestDemotion(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
-		bad    int // of six members
+		bad    int // how many of the six members are bad
 		result Result
 		pinned bool
 		want   int
@@ -188,7 +188,8 @@ func TestDemotionEnds(t *testing.T) {
 	check("after a success", false)
 }
 
-// The Athena API chooses members but sees no results.
+// A member that announces failures in its beats must be demoted even if this agent has seen none of
+// its responses. That is the case when the agent only chooses members for the Athena API.
 func TestAnnouncedFailuresDemoteWithoutOwnResults(t *testing.T) {
 	p := Parts{Taken: at(0), Live: NewLiveSet()}
 	for i := range 3 {
@@ -329,7 +330,8 @@ func TestPinnedRequestsDoNotMakeAMemberQuick(t *testing.T) {
 	}
 }
 
-// With byHash, only one member gets the requests for a missing file.
+// A member must not be demoted for errors on a path that no other member is asked for. For example,
+// byHash sends all requests for a missing file to the same member.
 func TestClassOfOneMemberIsNotCompared(t *testing.T) {
 	f := newTestFarm(4)
 	f.rounds(3, "/", Completed, 0)

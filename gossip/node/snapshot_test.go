@@ -99,7 +99,8 @@ func TestSnapshotSortsMembersIntoLists(t *testing.T) {
 	}
 }
 
-// A draining physical keeps its sessions unless it is also down or out, or its farm is off.
+// A draining static server must still get the requests of its existing sessions. It gets none if it
+// is also in the state down or out, or if its farm is switched off.
 func TestPhysicalsThatDrain(t *testing.T) {
 	p := Parts{Taken: start(), Live: NewLiveSet()}
 	for name, s := range map[string]Standing{
@@ -231,7 +232,8 @@ func TestEqualNamesAreOrderedByID(t *testing.T) {
 	}
 }
 
-// The agent makes up to twenty snapshots per second.
+// BenchmarkNewSnapshot measures the creation of a snapshot, which the agent does up to twenty times
+// per second.
 func BenchmarkNewSnapshot(b *testing.B) {
 	p := Parts{Taken: start(), Live: NewLiveSet()}
 	for i := range 100 {
@@ -245,8 +247,8 @@ func BenchmarkNewSnapshot(b *testing.B) {
 	}
 }
 
-// If the snapshot itself is stale, its beats would wrongly look old. So its clock stops after a
-// second.
+// Snapshot.Clock must stop one second after the snapshot was taken. Otherwise all nodes in a stale
+// snapshot would appear to have stopped sending beats.
 func TestStaleSnapshotClock(t *testing.T) {
 	s := NewSnapshot(Parts{Taken: start(), Live: NewLiveSet()})
 	for _, c := range []struct{ after, want time.Duration }{

@@ -155,7 +155,7 @@ func TestReadCgroupLimitsWithUnusualFiles(t *testing.T) {
 func TestParseCPUMax(t *testing.T) {
 	for _, c := range []struct {
 		in   string
-		want float64 // 0: an error
+		want float64 // 0 if an error is expected
 	}{
 		{"max 100000", math.Inf(1)},
 		{"max", math.Inf(1)},

@@ -17,7 +17,8 @@ func TestSpeed(t *testing.T) {
 	}
 }
 
-// On a busy host the benchmark takes more wall time but must measure the same speed.
+// The CPU speed benchmark must measure the same speed on a busy host, even though it takes more
+// wall time there.
 func TestSpeedUsesThreadCPUTime(t *testing.T) {
 	if _, ok := threadCPUTime(); !ok {
 		t.Skip("thread CPU time is not available on this system")

@@ -136,7 +136,8 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Agents of other versions parse these reasons from beats, so their wording must not change.
+// The wording of the reasons for a failed health check must not change, because agents of other
+// versions parse it from beats.
 func TestReasonsAreStableAcrossVersions(t *testing.T) {
 	notTLS := func(c net.Conn) {
 		go silent(c)

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// flips records each change of Ready with the time since the start.
+// flips records each change in the result of Ready, with the time since the start of the test.
 type flips struct {
 	mu    sync.Mutex
 	o     *Origin

@@ -43,8 +43,8 @@ func newOrigin(t testing.TB, cfg OriginConfig) *Origin {
 	return o
 }
 
-// A fake is an in-memory origin. Dial returns err if it is set, or else a connection served by
-// answer.
+// A fake is an in-memory origin server. Its Dial method fails if f.err is set. Otherwise it returns
+// a connection that f.answer serves.
 type fake struct {
 	mu     sync.Mutex
 	err    error
@@ -93,7 +93,7 @@ func respondWith(text string) func(net.Conn) {
 	}
 }
 
-// closing is a connection that calls closed when it is closed.
+// closing wraps a connection and runs a callback when the connection is closed.
 type closing struct {
 	net.Conn
 	closed func()
@@ -266,7 +266,8 @@ func TestRealSockets(t *testing.T) {
 	}
 }
 
-// startWebServer starts a server for /health that uses TLS if secure is set, or else h2c.
+// startWebServer starts a server that responds at /health. It uses TLS if secure is true, and
+// unencrypted HTTP/2 (h2c) otherwise.
 func startWebServer(t *testing.T, version int, secure bool) *httptest.Server {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor != version || r.URL.Path != "/health" || r.UserAgent() != "backhand-check" {
@@ -328,8 +329,9 @@ func TestNoProxyFromTheEnvironment(t *testing.T) {
 }
 
 func TestRiseFallCounter(t *testing.T) {
-	// In checks, + is a success, - a failure and ! a request that could not connect. In want, U and
-	// D are the state after each: up or down.
+	// Each character of c.checks is an event: + is a successful check, - a failed check, and ! a
+	// request that could not connect. Each character of c.want is the origin's state after that
+	// event: U for up or D for down.
 	for _, c := range []struct{ name, checks, want string }{
 		{"one success suffices at the start", "+", "U"},
 		{"even after initial failures", "---+", "DDDU"},

@@ -194,7 +194,8 @@ func TestUnreadableFilesKeepLastValues(t *testing.T) {
 	}
 }
 
-// With systemd's ProcSubset=pid, and in some containers, /proc holds only the processes.
+// Host must fall back to other sources if files such as /proc/loadavg are missing. They are hidden
+// by systemd's ProcSubset=pid and in some containers.
 func TestHostWithHiddenProcFiles(t *testing.T) {
 	dir := copyProc(t, "busy")
 	for _, file := range []string{"loadavg", "stat", "meminfo", "pressure/cpu"} {
@@ -321,7 +322,8 @@ func TestRealHost(t *testing.T) {
 }
 
 func TestFixtureSymlinksResolve(t *testing.T) {
-	// In a checkout without symlinks, the cgroup tests would pass for the wrong reason.
+	// Check that the symlinks in the fixtures work. In a checkout without symlinks, the cgroup
+	// tests would pass for the wrong reason.
 	for _, name := range []string{"idle", "busy", "container", "128cpus"} {
 		if _, err := fs.ReadFile(os.DirFS("testdata/proc/"+name), "self/cgroup"); err != nil {
 			t.Error(err)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// net.Dialer sets the context's deadline on the socket, so a dial can time out before the context
-// reports an error.
+// A health check must dial a second time if the first dial times out, even if its context has not
+// expired yet. This can happen because net.Dialer also sets the deadline on the socket.
 func TestSecondDialAfterSocketDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web, dials := &fake{answer: response(200)}, 0

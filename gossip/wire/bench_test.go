@@ -83,7 +83,7 @@ func BenchmarkParseSealed(b *testing.B) {
 	}
 }
 
-// BenchmarkEncrypt and BenchmarkDecrypt exclude encoding and parsing.
+// BenchmarkEncrypt measures only the encryption of a beat, without encoding it.
 func BenchmarkEncrypt(b *testing.B) {
 	for _, size := range []int{300, MaxDatagram} {
 		b.Run(fmt.Sprintf("%d bytes", size), func(b *testing.B) {

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// An invalid value, from a later version or a bug, affects only that value and not the rest of the
-// beat.
+// If a beat contains an invalid value, the rest of the beat must still be parsed. Such a value
+// could come from a later version or from a bug.
 func TestParseToleratesInvalidValues(t *testing.T) {
 	nan, inf := []byte{0x7f, 0xf8, 0, 0, 0, 0, 0, 1}, []byte{0x7f, 0xf0, 0, 0, 0, 0, 0, 0}
 	minus, two := []byte{0xbf, 0xf0, 0, 0, 0, 0, 0, 0}, []byte{0x40, 0, 0, 0, 0, 0, 0, 0}
@@ -78,8 +78,8 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 	}
 }
 
-// An overlong reason is truncated. An overlong zone or farm name is dropped, because truncating it
-// could produce another valid name.
+// The parser truncates a state's reason text if it is too long. It drops a zone or farm name that
+// is too long, because truncating it could produce another valid name.
 func TestParseTruncatesLongStrings(t *testing.T) {
 	services := []node.Service{{Farm: "a", Why: "w"}, {Farm: "b"}}
 	b := append(appendHeader(nil, web, 0), 1, 1)

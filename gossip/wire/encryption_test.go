@@ -219,7 +219,8 @@ func TestTamperedEncryptedBeats(t *testing.T) {
 	}
 }
 
-// Two clusters share a key file, and an attacker replays a beat from one in the other.
+// Two clusters share a key file. A beat that was captured in one cluster must be rejected by the
+// other.
 func TestReplayInAnotherCluster(t *testing.T) {
 	b := mustSeal(t, sample("web"), mustRing(t, "web", Enforce, keyOf(1)))[0]
 	there := HashCluster("shop")
@@ -231,7 +232,8 @@ func TestReplayInAnotherCluster(t *testing.T) {
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
 		t.Errorf("with the other cluster's hash: got %v, want %v", err, ErrForged)
 	}
-	// Even if the cluster hashes and derived keys were equal, the name itself is authenticated.
+	// Give both clusters the same hash and the same derived key. The beat must still be rejected,
+	// because the cluster name itself is authenticated.
 	keys.keys[0].beatCipher = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
 	copy(b[clusterOffset:], web[:])
 	if err := NewParser(web).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
@@ -240,7 +242,8 @@ func TestReplayInAnotherCluster(t *testing.T) {
 }
 
 func TestLongerFutureHeader(t *testing.T) {
-	// A later version may write a longer header. All of it is authenticated.
+	// A later version may write a longer header, so the extra header bytes must be authenticated
+	// too.
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	plain := mustAppend(t, sample("web"))[0]
 	header := append(appendHeader(nil, web, 1), 1, 2, 3)
@@ -318,7 +321,7 @@ func (c counting) Open(dst, nonce, ciphertext, additionalData []byte) ([]byte, e
 	return c.AEAD.Open(dst, nonce, ciphertext, additionalData)
 }
 
-// countingRing returns a keyring with 16 keys that counts all decryption attempts in opened.
+// countingRing returns a keyring with 16 keys. Each attempt to decrypt a beat increments *opened.
 func countingRing(t *testing.T, mode Mode, opened *int) *Keyring {
 	var keys []Key
 	for id := range uint8(node.MaxKeys) {
@@ -417,7 +420,8 @@ func TestParseDoesNotModifyInput(t *testing.T) {
 	if !bytes.Equal(b, before) {
 		t.Error("Parse modified the datagram")
 	}
-	// The beat must not refer to the parser's memory either.
+	// Parse another beat with the same parser. The earlier result must not change, which it would
+	// if it referred to the parser's memory.
 	if err := p.Parse(mustSeal(t, largestNode(), k)[0], k, new(Beat)); err != nil {
 		t.Fatal(err)
 	}

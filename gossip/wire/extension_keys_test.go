@@ -60,9 +60,10 @@ func TestParseResetsKeys(t *testing.T) {
 	}
 }
 
-// Invalid entries are skipped. The other entries and the beat are still parsed.
+// The parser must skip invalid entries in a beat's list of keys, and still read the other entries
+// and the rest of the beat.
 func TestKeysOutOfBoundsAreLeftOut(t *testing.T) {
-	// Append would reject most of these.
+	// Build the extensions directly, because Append would reject most of these invalid key lists.
 	extension := func(ids ...uint8) []byte { return appendKeys(nil, marksOf(ids...)) }
 	rest := func(n int) []byte { return []byte{extKeys, 0, byte(n)} }
 	first := mustAppend(t, sample("web"))[0]
@@ -125,7 +126,8 @@ func TestAppendRejectsInvalidKeyList(t *testing.T) {
 	}
 }
 
-// The extensions go in the first part even if that leaves no room for a farm.
+// When a beat is split into several datagrams, the labels and keys must be in the first one, even
+// if that leaves no room there for a farm.
 func TestTheFirstPartHoldsAllExtensions(t *testing.T) {
 	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
 	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {

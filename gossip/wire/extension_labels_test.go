@@ -16,8 +16,8 @@ func labelled(n *node.Node, labels ...node.Label) *node.Node {
 	return n
 }
 
-// labelsOf returns n labels with keys and values of the given lengths. The keys are sorted and need
-// at least two bytes.
+// labelsOf returns n labels, sorted by key. The arguments key and value are lengths in bytes. The
+// key length must be at least 2.
 func labelsOf(n, key, value int) []node.Label {
 	var out []node.Label
 	for i := range n {
@@ -66,7 +66,7 @@ func TestParseResetsLabels(t *testing.T) {
 
 // Invalid labels are skipped. The other labels and the beat are still parsed.
 func TestLabelsOutOfBoundsAreLeftOut(t *testing.T) {
-	// Append would reject most of these.
+	// Build the extensions directly, because Append would reject most of these invalid labels.
 	extension := func(labels ...node.Label) []byte { return appendLabels(nil, labels) }
 	one := sample("web")
 	two := append(slices.Clone(largestNode().Services[:3]), largestNode().Services[60:63]...)

@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// statsOf returns statistics with the given values and sorted names of size bytes.
+// statsOf returns one statistic for each value, sorted by name. The size argument is the length of
+// each name in bytes.
 func statsOf(size int, values ...float64) (stats []node.Stat) {
 	for i, v := range values {
 		name := "s" + string(rune('a'+i))
@@ -28,7 +29,8 @@ func maxStats() []node.Stat {
 	return statsOf(node.MaxFarmStatsSize/node.MaxFarmStats, slices.Repeat([]float64{math.MaxFloat64}, node.MaxFarmStats)...)
 }
 
-// withStats assigns the lists to the node's farms in rotation.
+// withStats gives each of the node's farms the next list of statistics, and starts again with the
+// first list if there are more farms than lists.
 func withStats(n *node.Node, stats ...[]node.Stat) *node.Node {
 	for i := range n.Services {
 		n.Services[i].Pushed = stats[i%len(stats)]
@@ -77,7 +79,8 @@ func TestGoldenPushed(t *testing.T) {
 	}
 }
 
-// TestPushedAsDocumented builds the extension by hand, following the package documentation.
+// TestPushedAsDocumented checks the encoding of pushed statistics against bytes that it builds by
+// hand from the package documentation.
 func TestPushedAsDocumented(t *testing.T) {
 	n := sample("web", "reports")
 	plain := mustAppend(t, n)[0]
@@ -88,8 +91,9 @@ func TestPushedAsDocumented(t *testing.T) {
 	}
 }
 
-// A farm and its statistics are always in the same part, even with the longest node name. If that
-// needs too many parts, the statistics are dropped but all farms arrive.
+// When a beat is split into several datagrams, each farm must be in the same datagram as its
+// statistics. If that would need too many datagrams, the statistics are dropped but all farms are
+// still sent.
 func TestStatisticsAreInThePartOfTheirFarm(t *testing.T) {
 	labelsAndKeys := func(n *node.Node) *node.Node { return withKeys(labelled(n, maxLabels()...), maxMarks()) }
 	for name, tc := range map[string]struct {

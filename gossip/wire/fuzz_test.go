@@ -33,8 +33,8 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
-		// The datagram may be fuller than Append allows, so encoding it again can give several
-		// parts.
+		// Encode and parse the node again. The result may have several parts, because the fuzzed
+		// datagram can hold more data than Append puts in one.
 		if diff := cmp.Diff(beat.Node, parseAll(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
 		}

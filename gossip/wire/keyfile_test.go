@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// secretOf returns the secret of keyOf in base64.
+// secretOf returns the secret of keyOf(id) in base64.
 func secretOf(id uint8) string {
 	k := keyOf(id)
 	return base64.StdEncoding.EncodeToString(k.Secret[:])
@@ -47,7 +47,8 @@ func TestParseKeys(t *testing.T) {
 	}
 }
 
-// equalKeys compares keys as lines, because cmp would print them without their secrets.
+// equalKeys reports whether two key lists are equal. It compares their key file lines, because cmp
+// would print the keys without their secrets.
 func equalKeys(a, b []Key) bool { return cmp.Equal(lines(a), lines(b)) }
 
 func lines(keys []Key) string {

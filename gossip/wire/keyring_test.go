@@ -157,7 +157,8 @@ func TestMemberlistKeysAllReceiveOnly(t *testing.T) {
 	if primary != nil || len(all) != 1 {
 		t.Errorf("got primary %x and keys %x, want no primary and one key", primary, all)
 	}
-	// Receive-only mode sends unencrypted, but has a primary key ready for the next mode.
+	// In ReceiveOnly mode the keyring does not encrypt, but it must still provide a primary
+	// memberlist key for a later switch to encryption.
 	if primary, _ = mustRing(t, "web", ReceiveOnly, keyOf(1)).MemberlistKeys(); len(primary) != 32 {
 		t.Errorf("got primary %x, want 32 bytes", primary)
 	}
@@ -173,8 +174,8 @@ func TestSubkeysDifferByClusterAndPurpose(t *testing.T) {
 				"mark": binary.BigEndian.AppendUint32(nil, k.Held()[i].Mark),
 			} {
 				name := fmt.Sprintf("%s of key %d of %s", what, key.id, cluster)
-				// Compare four-byte prefixes, because the public fingerprint must not be a prefix
-				// of a secret subkey.
+				// All derived values must differ in their first four bytes. Otherwise the public
+				// four-byte fingerprint could reveal the start of a secret subkey.
 				if before, ok := seen[string(b[:4])]; ok {
 					t.Errorf("%s and %s are the same", name, before)
 				}

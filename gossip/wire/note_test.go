@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// sampleNote returns a note with a payload of size bytes.
+// sampleNote returns a Note whose payload has the given length in bytes.
 func sampleNote(size int) *Note {
 	payload := make([]byte, size)
 	for i := range payload {
@@ -74,7 +74,7 @@ func TestGoldenNote(t *testing.T) {
 	}
 }
 
-// Offsets of a note's fields.
+// These constants are the byte offsets of the fields in an encoded Note.
 const (
 	noteAt         = headerSize
 	noteIDAt       = noteAt + 1
@@ -103,8 +103,8 @@ func TestNoteAsDocumented(t *testing.T) {
 	}
 }
 
-// The note flag is authenticated with the rest of the header, and neither body is valid as the
-// other.
+// A datagram that holds a Note must never be accepted as a Beat, or the reverse. The header flag
+// that distinguishes them is authenticated, and their bodies have incompatible formats.
 func TestNotesAndBeatsAreNotInterchangeable(t *testing.T) {
 	k := mustRing(t, "web", Permissive, keyOf(1))
 	turned := func(b []byte) []byte {

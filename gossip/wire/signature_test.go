@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// request and response return claims with a value in every field that applies.
+// request returns a Claim, the data that a signature covers, with every request field set.
 func request() *Claim {
 	return &Claim{
 		Sender: node.ID{0xa1, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42, Method: []byte("GET"), Target: []byte("/a?b=c"),
@@ -98,8 +98,8 @@ func TestProofAsDocumented(t *testing.T) {
 	}
 }
 
-// TestGoldenProof pins the version 1 signatures, because agents of different versions must accept
-// each other's.
+// TestGoldenProof checks that version 1 signatures never change, because agents of different
+// versions must accept each other's signatures.
 func TestGoldenProof(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keysOf(1, 7)...)
 	for want, c := range map[string]*Claim{
@@ -114,7 +114,7 @@ func TestGoldenProof(t *testing.T) {
 	}
 }
 
-// These were computed with another implementation of HKDF and HMAC.
+// The expected signatures were computed with an independent implementation of HKDF and HMAC.
 const (
 	goldenRequest  = "v1 7 1790000000000 42 3b6ioADnLX-iOFpJFx3LVg"
 	goldenResponse = "v1 7 1790000000000 42 waawhNjBaw-KuxaUPe9laQ"
@@ -267,8 +267,8 @@ func other(c byte) string {
 	return "A"
 }
 
-// next returns the base64url character after c. For a MAC's last character, that changes only the
-// four unused bits.
+// next returns the character after c in the base64url alphabet. Applied to the last character of a
+// MAC, it changes only padding bits.
 func next(c byte) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return alphabet[strings.IndexByte(alphabet, c)+1:][:1]
@@ -292,7 +292,7 @@ func TestSignatureWithMaximumValues(t *testing.T) {
 	}
 }
 
-// A signature is valid for a claim only if all its fields are equal to those that were signed.
+// A signature for one Claim must be valid for another Claim only if all their fields are equal.
 func TestClaimEncodingIsUnambiguous(t *testing.T) {
 	drawClaim := func(rt *rapid.T) (c Claim) {
 		c.Response = rapid.Bool().Draw(rt, "response")
@@ -343,7 +343,7 @@ func TestProofsAllocateNothing(t *testing.T) {
 	}
 }
 
-// The buffer for one huge request must not stay in the pool.
+// After signing a very large request, the keyring must not keep the large buffer in its pool.
 func TestHugeMACInputIsNotPooled(t *testing.T) {
 	k := mustRing(t, "web", Enforce, keyOf(1))
 	huge := request()
@@ -376,7 +376,8 @@ func FuzzCheckProof(f *testing.F) {
 		copy(c.Sender[:], sender)
 		boot, sequence, err := k.CheckProof(line, c)
 		if err == nil {
-			// An accepted line must equal the one that we would produce with the key that it names.
+			// CheckProof accepted the fuzzed signature, so it must equal the signature that the
+			// keyring itself produces with the same key.
 			c.Boot, c.Sequence = boot, sequence
 			id := uint8(0)
 			if _, err := fmt.Sscanf(line, "v1 %d ", &id); err != nil {
@@ -390,7 +391,8 @@ func FuzzCheckProof(f *testing.F) {
 		if boot != 0 || sequence != 0 || strings.Contains(err.Error(), "\n") {
 			t.Fatalf("got %d, %d, %q; want zeros and a one-line error", boot, sequence, err)
 		}
-		// Our own signature is accepted for any claim.
+		// Whatever the fuzzed field values are, CheckProof must accept a signature that the keyring
+		// itself has made for them.
 		c.Boot, c.Sequence = 1, uint64(len(line))
 		if _, _, err := k.CheckProof(mustLine(t, k, c), c); err != nil {
 			t.Fatal(err)

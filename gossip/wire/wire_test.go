@@ -200,7 +200,8 @@ func TestAppendClampsMetrics(t *testing.T) {
 	}
 }
 
-// Offsets in the datagram of sample("web"), which has an IPv4 address.
+// These constants are byte offsets in the encoded beat of sample("web"). They assume an IPv4
+// address.
 const (
 	body     = headerSize
 	nodeAt   = body + 4

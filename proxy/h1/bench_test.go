@@ -113,7 +113,7 @@ func BenchmarkRewriteRequest(b *testing.B) {
 	}
 }
 
-// 64 KiB in chunks of 4 KiB, as most origins send them.
+// BenchmarkPassChunks forwards a 64 KiB body in chunks of 4 KiB, the size that most origins use.
 func BenchmarkPassChunks(b *testing.B) {
 	b.ReportAllocs()
 	var body []byte
@@ -130,7 +130,7 @@ func BenchmarkPassChunks(b *testing.B) {
 	}
 }
 
-// For comparison.
+// BenchmarkNetHTTPReadRequest measures net/http's parser as a baseline.
 func BenchmarkNetHTTPReadRequest(b *testing.B) {
 	b.ReportAllocs()
 	from := bytes.NewReader([]byte(browserRequest))

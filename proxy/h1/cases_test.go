@@ -39,7 +39,7 @@ func clip(s string) string {
 	return s
 }
 
-// ways lists the ways to split the input.
+// ways lists the strategies for splitting the input before it is fed to a parser.
 var ways = []struct {
 	name string
 	all  bool // too slow for long inputs
@@ -51,7 +51,7 @@ var ways = []struct {
 	{"in two parts", true, inTwoParts},
 }
 
-// byteByByte feeds one more byte each time, in the same buffer.
+// byteByByte feeds the input to the parser one byte at a time, always in the same buffer.
 func byteByByte(k kind, in []byte) string {
 	r := newReader(k)
 	for i := range len(in) {
@@ -62,7 +62,8 @@ func byteByByte(k kind, in []byte) string {
 	return r.feed(in, len(in))
 }
 
-// movingBuffer feeds one more byte each time, in a new buffer, and overwrites the old one.
+// movingBuffer feeds the input to the parser one byte at a time. It copies the input to a new
+// buffer each time and overwrites the old one, to detect stale references.
 func movingBuffer(k kind, in []byte) string {
 	r := newReader(k)
 	for i := range len(in) {
@@ -118,8 +119,8 @@ func newReader(k kind) *reader {
 
 var methods = map[kind]MethodID{answer: MethodGet, headAnswer: MethodHead, tunnel: MethodConnect}
 
-// feed parses the first n bytes of in. Data after an accepted message is ignored, except for
-// bodies.
+// feed parses the first n bytes of in. For headers, any data after the end of the section is
+// ignored.
 func (r *reader) feed(in []byte, n int) string {
 	switch r.kind {
 	case request:
@@ -150,7 +151,8 @@ func endsHead(b []byte) bool {
 	return bytes.Index(b, []byte("\n\n")) == len(b)-2
 }
 
-// feedChunked feeds new bytes to Chunked. Trailers are always fed from their start.
+// feedChunked feeds the bytes up to the offset upTo that Chunked has not yet seen. Incomplete
+// trailers are fed again from their first byte.
 func (r *reader) feedChunked(all []byte, upTo int) string {
 	in := all[:upTo]
 	for r.fed < len(in) {
@@ -275,7 +277,8 @@ func describeNamed(fields []Field) string {
 	return ", drops " + strings.Join(names, " ")
 }
 
-// describeChunked leaves out the trailers that must not be passed on.
+// describeChunked formats a decoded chunked body as text. It omits trailers that must not be
+// forwarded.
 func describeChunked(data []byte, trailers []Field, rest []byte) string {
 	s := fmt.Sprintf("%q", data)
 	var lines []string

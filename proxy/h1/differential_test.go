@@ -17,9 +17,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// net/http stands in for the next recipient: it must accept every message that we accept and agree
-// on the method, target, host, headers, body and message boundary. For a normalized response, this
-// applies to the forwarded form. permitted lists the allowed differences.
+// permitted lists the allowed differences between this parser and net/http, which represents the
+// next recipient of a message. Apart from these, net/http must accept every message that we accept,
+// and agree on its method, target, host, headers, body and end. Responses are compared after
+// normalization.
 var permitted = []struct {
 	what, why string
 	excuse    func(in []byte, err error) bool // reports whether this explains net/http's error
@@ -100,7 +101,8 @@ func asHeader(fields []Field, chunked bool) http.Header {
 	return h
 }
 
-// ourBody reads a body as the proxy does. If bad is set, the body was rejected.
+// ourBody reads a body with this package's parser, as the proxy does. It returns the faults that
+// were normalized, and whether the body was rejected.
 func (m *message) ourBody(h *Head, in []byte, d Direction) (mended Faults, bad bool) {
 	switch h.Framing {
 	case FramingLength:
@@ -183,7 +185,7 @@ func (m *message) ourChunks(c *Chunked, in []byte) (bad bool) {
 	return false
 }
 
-// theirBody reads the same with net/http.
+// theirBody reads a message body with net/http, for comparison with ourBody.
 func (m *message) theirBody(body io.Reader, from *bufio.Reader) error {
 	b, err := io.ReadAll(body)
 	m.Body, m.Whole = string(b), err == nil
@@ -203,7 +205,7 @@ func halfTrailers(err error) bool {
 		err.Error() == "http: suspiciously long trailer after chunked body"
 }
 
-// sent returns the trailers without those that were only announced.
+// sent removes the trailers that were announced but never sent, and returns the rest.
 func sent(trailers http.Header) http.Header {
 	maps.DeleteFunc(trailers, func(_ string, v []string) bool { return v == nil })
 	return trailers
@@ -278,7 +280,7 @@ func requestURI(req *http.Request) string {
 	return s[i:]
 }
 
-// checkResponse does the same for responses.
+// checkResponse fails the test if we accept a response that net/http parses differently.
 func checkResponse(t failer, in []byte, method MethodID) {
 	t.Helper()
 	var r Response

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// seeds adds the case table to a fuzz target. Each target checks that the result does not depend on
-// how the input is split, and that net/http agrees on accepted messages, apart from the differences
-// listed in differential_test.go.
+// seeds adds the inputs of the case table to a fuzz corpus. The fuzz targets below check that the
+// result does not depend on how the input is split. They also check that net/http agrees on
+// accepted messages, apart from the differences listed in differential_test.go.
 
 func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	for _, c := range cases {
@@ -79,7 +79,7 @@ func FuzzChunked(f *testing.F) {
 	})
 }
 
-// checkPass checks that Pass agrees with Next.
+// checkPass checks that Chunked.Pass and Chunked.Next give the same result for the input.
 func checkPass(t *testing.T, in []byte) {
 	t.Helper()
 	var a, b Chunked

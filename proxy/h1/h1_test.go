@@ -113,7 +113,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// Every error is reachable and has a valid status, reason and text.
+// Every parser error must be produced by a test case, and must have a valid status, reason and
+// text.
 func TestErrors(t *testing.T) {
 	wanted := map[string]bool{"last_line": true} // covered by a separate test
 	for _, c := range cases {
@@ -237,7 +238,7 @@ func TestMethods(t *testing.T) {
 	}
 }
 
-// Covers uses of Chunked that the case tables do not.
+// This test covers incremental uses of Chunked that the case tables cannot express.
 func TestChunkedIncremental(t *testing.T) {
 	var c Chunked
 	c.Reset(nil, InRequest)
@@ -303,7 +304,8 @@ func TestNormalizedInterimResponses(t *testing.T) {
 	}
 }
 
-// Many servers omit the empty line after the last chunk and close the connection instead.
+// A chunked response may end without the empty line after its last chunk. Many servers omit that
+// line and close the connection instead.
 func TestChunkedBodyWithoutFinalCRLF(t *testing.T) {
 	for _, c := range []struct {
 		name string

@@ -11,7 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The manual lists exactly the reasons that the cases produce, each under the right heading.
+// The manual's HTTP page must list exactly the error reasons that the test cases produce, each
+// under the right heading.
 func TestManualMatchesCases(t *testing.T) {
 	page, err := os.ReadFile("../../contrib/docs/http.md")
 	if err != nil {

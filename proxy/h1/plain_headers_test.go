@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzPlainHeaders requires that the general parser reads the same headers from the same bytes.
+// FuzzPlainHeaders checks that the fast path for plain headers gives the same result as the general
+// parser.
 func FuzzPlainHeaders(f *testing.F) {
 	for _, line := range []string{
 		"Host: a", "a:b", "a: ", "a:  b", "a: b ", "a: b\t", "a: \tb", "a : b", ": b", " a: b", "a: b\rc",
@@ -13,7 +14,7 @@ func FuzzPlainHeaders(f *testing.F) {
 	} {
 		f.Add([]byte("Accept: */*\r\n" + line + "\r\nVia: 1.1 proxy\r\n\r\n"))
 	}
-	for at := range 18 { // each position in a word and in the tail
+	for at := range 18 { // covers each offset in two 8-byte words and in the bytes after them
 		for _, c := range []byte{0, 0x1f, 0x7f, '\r', '\n'} {
 			value := []byte("0123456789abcdefgh")
 			value[at] = c

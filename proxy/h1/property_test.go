@@ -35,7 +35,7 @@ var (
 	hosts   = rapid.StringMatching("([a-z0-9.-]{1,30}|\\[2001:db8::[0-9a-f]{1,4}\\])(:[1-9][0-9]{0,3})?")
 )
 
-// others draws headers that do not affect parsing.
+// others generates random headers that have no special meaning to the parser.
 func others(t *rapid.T) (all [][2]string) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := tokens.Draw(t, "name")
@@ -56,7 +56,7 @@ func (h *head) written(dst []byte) []byte {
 	return AppendEnd(framed.AppendFraming(dst))
 }
 
-// framed draws a framing.
+// framed chooses a random body framing for h: none, Content-Length or chunked.
 func (h *head) framed(t *rapid.T) {
 	h.Frame = rapid.SampledFrom([]Framing{FramingNone, FramingLength, FramingChunked}).Draw(t, "framing")
 	if h.Length = -1; h.Frame == FramingLength {
@@ -132,7 +132,8 @@ func TestChunkedRoundTrip(t *testing.T) {
 		c.Reset(nil, InResponse)
 		at := 0
 		for part := Frame; part != Trailers; {
-			// Split at random positions, and skip some data as splice does.
+			// Split the input at random positions. Sometimes skip body data, as the proxy does when
+			// it splices.
 			upTo := min(len(buf), at+rapid.IntRange(1, 100).Draw(t, "piece"))
 			n, p, err := c.Next(buf[at:upTo])
 			if err != nil {

@@ -99,14 +99,15 @@ func TestUpdateRecordsSender(t *testing.T) {
 	}
 }
 
-// token returns a token whose secret is its name followed by secretEnd.
+// token returns a Token for the given parts of the API. Its secret is the name followed by
+// secretEnd.
 func token(name string, opens ...Part) Token {
 	return Token{Name: name, Hash: sha256.Sum256([]byte(name + secretEnd)), Parts: opens}
 }
 
 const secretEnd = "-0123456789abcdef"
 
-// withTokens returns a handler that requires tokens only for update and mirror.
+// withTokens returns a handler that requires a token only for the update and mirror endpoints.
 func withTokens(f *fake) http.Handler {
 	return New(Config{Engine: f, Now: fixed, Tokens: []Token{
 		token("deploy", PartUpdate), token("twin", PartMirror, PartUpdate), token("apps", PartMirror),
@@ -187,7 +188,8 @@ func TestUpdateRecordsTokenName(t *testing.T) {
 			t.Errorf("%s: %d, by %q, want %q", tt.target, w.Code, f.by, tt.by)
 		}
 	}
-	// Request state is pooled, so the token name must not carry over to the next request.
+	// The handler reuses its request state. A request without a token must not be attributed to the
+	// token of the previous request.
 	if getWithAuth(New(Config{Engine: f, Allow: everybody}), "update/phys?app01", "10.0.0.7:1"); f.by != "10.0.0.7" {
 		t.Errorf("without tokens: got sender %q, want 10.0.0.7", f.by)
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// These tests check mod_athena's documented HTTP interface. The numbers in their names are those of
-// the compatibility checks.
+// The tests in this file check compatibility with mod_athena's documented HTTP interface. The
+// number in a test's name identifies the compatibility requirement that it covers.
 
 func TestAthena02ThePathIsAthenaByDefaultAndChangeable(t *testing.T) {
 	for _, tt := range []struct {
@@ -111,7 +111,8 @@ func TestAthena06EscapedArgumentsEqualPlainOnes(t *testing.T) {
 		for _, escaped := range []string{all.String(), some} {
 			h, _ := newHandler()
 			got := get(h, "/athena/"+path+"?E"+escaped)
-			// Error messages have byte positions, which differ between the two encodings.
+			// Do not compare the bodies of 400 responses. They contain byte positions, which depend
+			// on how the query was encoded.
 			if got.Code != want.Code || got.Body.String() != want.Body.String() && want.Code != http.StatusBadRequest {
 				t.Errorf("E%s: %d %q, plain %d %q", escaped, got.Code, got.Body, want.Code, want.Body)
 			}

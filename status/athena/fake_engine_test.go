@@ -17,7 +17,8 @@ import (
 
 func fixed() time.Time { return time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC) }
 
-// fake is an engine with four farms. It chooses the member with the fewest open assignments.
+// fake is an Engine with four farms. It chooses the member that currently has the fewest requests
+// assigned to it.
 type fake struct {
 	mu       sync.Mutex
 	farms    []Farm
@@ -152,7 +153,7 @@ func (f *fake) Update(by string, updates []node.Update) error {
 	return nil
 }
 
-// assigned returns the number of open assignments.
+// assigned returns the number of requests that are currently assigned to any member.
 func (f *fake) assigned() (n int) {
 	for _, c := range f.chosen {
 		n += c
@@ -160,7 +161,8 @@ func (f *fake) assigned() (n int) {
 	return n
 }
 
-// get sends a GET request from loopback. The target, path?query, is not escaped.
+// get sends a GET request from a loopback address. The target has the form path?query and is sent
+// without escaping.
 func get(h http.Handler, target string) *httptest.ResponseRecorder {
 	return send(h, http.MethodGet, target, "", "")
 }
@@ -197,7 +199,8 @@ func checkResponse(t *testing.T, w *httptest.ResponseRecorder, status int, body 
 	}
 }
 
-// checkErrorResponse checks for the status and a one-line error that contains has.
+// checkErrorResponse checks that the response has the given status, and that its body is a one-line
+// error that contains the given text.
 func checkErrorResponse(t *testing.T, w *httptest.ResponseRecorder, status int, has string) {
 	t.Helper()
 	body := w.Body.String()

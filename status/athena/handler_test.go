@@ -37,7 +37,7 @@ func TestMethods(t *testing.T) {
 	}
 }
 
-// Untrusted text must not contain terminal control characters or add lines.
+// Untrusted text must not be able to add lines or terminal control characters to a response.
 func TestUntrustedTextIsSanitized(t *testing.T) {
 	h, f := newHandler()
 	f.physes = []Phys{{

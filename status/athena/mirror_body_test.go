@@ -12,7 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// drawSaid returns an arbitrary mirror entry with times in whole milliseconds.
+// drawSaid returns a random node.Said, the state of a farm or static server that one agent mirrors
+// to another. All its times are whole milliseconds.
 func drawSaid(rt *rapid.T, farm bool) node.Said {
 	name := rapid.StringMatching(`[a-zA-Z0-9._-]{1,32}`)
 	at := rapid.Map(rapid.Int64Range(0, int64(maxMirrorAge/time.Millisecond)), func(ms int64) time.Time {

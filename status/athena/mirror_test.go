@@ -262,7 +262,8 @@ func TestTargetTellErrors(t *testing.T) {
 	}
 }
 
-// Only a limited number of differences are kept from a response, and each is truncated.
+// Responses from a mirror target are untrusted. Only a limited number of the configuration
+// differences that it reports may be kept, and each must be truncated.
 func TestTargetResponsesAreBounded(t *testing.T) {
 	many := `{"engine":"x","listed":1,"differences":[` + strings.TrimSuffix(strings.Repeat(`"`+strings.Repeat("d", 300)+`",`, 3000), ",") + `]}`
 	var told Told
@@ -276,8 +277,8 @@ func TestTargetResponsesAreBounded(t *testing.T) {
 	}
 }
 
-// FuzzReply checks that whatever is kept from a target's response is printable and within the
-// limits.
+// FuzzReply parses arbitrary responses from a mirror target. All text that is kept must be
+// printable and within the size limits.
 func FuzzReply(f *testing.F) {
 	f.Add(200, []byte(`{"engine":"00ff-1","listed":2,"differences":["physical \"app09\" is not listed here"]}`))
 	f.Add(403, []byte(`{"error":"mirroring is not enabled"}`))

@@ -229,7 +229,7 @@ func checkQuery(t *testing.T, raw string) {
 			t.Errorf("argument %+v has wrong offsets", a)
 		}
 	}
-	// The fully escaped query must parse the same.
+	// Percent-encoding every byte of the query must not change the parsed result.
 	var all strings.Builder
 	for i := range len(q.decoded) {
 		fmt.Fprintf(&all, "%%%02x", q.decoded[i])

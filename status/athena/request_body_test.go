@@ -171,7 +171,8 @@ func TestQueryFormAndJSONAreEquivalent(t *testing.T) {
 	})
 }
 
-// checkReply checks the invariants of every response.
+// checkReply checks the rules that hold for every response: for example, the status code must be a
+// known one, and a failed request must not update the engine.
 func checkReply(t *testing.T, path string, w *httptest.ResponseRecorder, engine *fake, most int) {
 	t.Helper()
 	body := w.Body.String()

@@ -133,7 +133,8 @@ func TestRequestCounters(t *testing.T) {
 	get(h, "/athena/balance?nobody")
 	checkResponse(t, get(h, "/athena/status/engine?f=%q:%U:%R"), 200, "3:2:2\n")
 
-	// A new handler continues with the same counters.
+	// A handler must add to the Counts passed in its Config, so that a new handler can continue the
+	// counts of an old one.
 	counts := new(Counts)
 	get(New(Config{Engine: newFake(), Counts: counts}), "/athena/balance?farm_one")
 	checkResponse(t, get(New(Config{Engine: newFake(), Counts: counts}), "/athena/status/engine?f=%q"), 200, "1\n")

@@ -114,7 +114,7 @@ func TestEachLineHasItsOwnTime(t *testing.T) {
 	}
 }
 
-// jsonLine returns the JSON log line for an outcome.
+// jsonLine returns the JSON access log line for a finished request.
 func jsonLine(t *testing.T, o *proxy.Outcome) string {
 	t.Helper()
 	var got []string
@@ -275,7 +275,7 @@ func BenchmarkAccessLog(b *testing.B) {
 				for i := 0; pb.Next(); i++ {
 					l.Log(o)
 					if i%100 == 0 {
-						// Real requests make system calls, which let the writer run.
+						// Let the writer goroutine run, as the system calls of real requests would.
 						runtime.Gosched()
 					}
 				}

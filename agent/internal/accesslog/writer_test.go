@@ -42,7 +42,7 @@ func openLog(t testing.TB, cfg config.Log, log *slog.Logger) *writer {
 	return l
 }
 
-// aFile returns an access log that writes to a temporary file.
+// aFile returns the settings for an access log in a temporary file.
 func aFile(t testing.TB) config.Log {
 	return config.Log{Access: filepath.Join(t.TempDir(), "access.log")}
 }
@@ -135,7 +135,7 @@ func TestAccessLogNeverWaits(t *testing.T) {
 	}
 }
 
-// slowWriter counts the bytes of each write, and waits in them until gate is closed.
+// slowWriter records the size of each write, and blocks each write until gate is closed.
 type slowWriter struct {
 	gate chan struct{} // nil means no delay
 	mu   sync.Mutex
@@ -178,7 +178,8 @@ func TestAccessLogThatCannotBeWrittenIsAFindingAndCounted(t *testing.T) {
 	}
 }
 
-// fullDisk accepts room bytes and then fails until room is increased.
+// fullDisk is a writer that simulates a full disk. Writes fail once it has used up the number of
+// bytes in its room field.
 type fullDisk struct {
 	bytes.Buffer
 	room int
@@ -238,7 +239,8 @@ func TestAccessLogBoundsMemory(t *testing.T) {
 			for _, c := range l.queue.chunks {
 				held += cap(c)
 			}
-			// The unused space in a chunk is less than one line.
+			// Allow twice the limit, because each chunk of the queue can have unused capacity of up
+			// to one line.
 			if held > 2*maxQueueBytes || l.Lost() == 0 {
 				t.Errorf("%d bytes are queued and %d lines were lost, want a bounded queue and some loss", held, l.Lost())
 			}
@@ -305,7 +307,7 @@ func TestNoAccessLog(t *testing.T) {
 	l.close()
 }
 
-// waitForLines makes the writer flush until the file has that many lines.
+// waitForLines flushes the writer until the file has n lines.
 func waitForLines(t *testing.T, l *writer, path string, n int) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -375,7 +377,8 @@ func TestPipeWithoutAReaderIsAFinding(t *testing.T) {
 	}
 }
 
-// Under systemd, standard error is a socket, which cannot be opened by name.
+// The log must write to the already open standard streams instead of opening them by path. Under
+// systemd, standard error is a socket, which cannot be opened that way.
 func TestStandardStreamsAreNotOpenedByName(t *testing.T) {
 	for path, want := range map[string]*os.File{"/dev/stdout": os.Stdout, "/dev/stderr": os.Stderr} {
 		out, err := (&writer{path: path}).open()

@@ -16,8 +16,9 @@ import (
 	"time"
 )
 
-// startPebble runs pebble behind wrap. It returns a function that configures the node that answers
-// its challenges, and returns that node's client.
+// startPebble starts the test CA pebble, with its HTTP handler wrapped by wrap. The returned
+// function applies settings to the node that answers the CA's challenges, and returns that node's
+// ACME client.
 func startPebble(t *testing.T, eabKey []byte, wrap func(pebble http.Handler) http.HandlerFunc) func(Settings) certAuthority {
 	m := New(Config{Log: slog.New(slog.DiscardHandler)})
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,7 +33,8 @@ func startPebble(t *testing.T, eabKey []byte, wrap func(pebble http.Handler) htt
 	server := httptest.NewTLSServer(wrap(pebble))
 	t.Cleanup(server.Close)
 	return func(s Settings) certAuthority {
-		// The library caches directories by URL, and ports are reused.
+		// Add the test's name to the URL, because the ACME library caches directories by URL and
+		// another test may have used the same port.
 		s.Names, s.Directory, s.Roots = []string{site}, server.URL+"/dir?"+t.Name(), x509.NewCertPool()
 		s.Roots.AddCert(server.Certificate())
 		m.Configure(s)

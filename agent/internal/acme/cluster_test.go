@@ -27,9 +27,9 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// runAuthority is the program on host 5. It runs pebble, which sends its challenges to host 4. It
-// prints each order and asks for renewal of the certificates that have a file in dir. It delays
-// downloads while dir has a file "hold".
+// runAuthority runs the test CA pebble on lab host 5, and prints each order. The CA sends its
+// challenges to host 4. Tests control it with files in dir: a file for a certificate makes it ask
+// for that certificate's renewal, and a file named "hold" delays downloads.
 func runAuthority(dir string) error {
 	pebble, root, _, err := newPebble("10.58.4.4", 80, "")
 	if err != nil {
@@ -93,7 +93,8 @@ certificates = ["auto"]
 max_body = "100B"
 `
 
-// fronts is a set of real agents on hosts 1 to 4, with node IDs in that order.
+// fronts is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs increase with
+// the host number.
 type fronts struct {
 	t            *testing.T
 	lab          *lab.Lab
@@ -127,7 +128,7 @@ func (f *fronts) kill(hosts ...int) {
 	}
 }
 
-// served returns the certificate that a verifying client receives.
+// served connects to host i and returns its certificate, after verifying it as a client would.
 func (f *fronts) served(i int) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
@@ -176,7 +177,8 @@ func (f *fronts) wantOrders(after string, want int) {
 	f.t.Log(time.Now().Format("05.0"), after)
 }
 
-// newFronts starts pebble on host 5. The caller sets the program.
+// newFronts creates the lab and starts the test CA on host 5. The caller must set the program field
+// to the agent's binary.
 func newFronts(t *testing.T) *fronts {
 	lab.Need(t, "root", "ip", "nft")
 	t.Parallel()

@@ -22,7 +22,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// dnsFixture is pebble and a name server. Tests call orderAll instead of running the Manager.
+// dnsFixture holds the test CA pebble and a name server. Tests place orders by calling orderAll
+// directly instead of running the Manager.
 type dnsFixture struct {
 	t        *testing.T
 	zone     *dnstest.Server
@@ -60,8 +61,8 @@ func (f *dnsFixture) start(dir string, state Handover) *Manager {
 	return m
 }
 
-// startOrder runs an order until its record has been added. The returned function cancels the order
-// and waits for it.
+// startOrder starts a certificate order and returns once its TXT record is in the zone. The
+// returned function cancels the order and waits for it to end.
 func (f *dnsFixture) startOrder(m *Manager) (stop func()) {
 	f.zone.Refuse(func(q *dns.Msg) bool { return q.Question[0].Qtype == dns.TypeTXT })
 	ctx, cancel := context.WithCancel(f.t.Context())
@@ -113,7 +114,8 @@ func TestDNSChallengeAtPebble(t *testing.T) {
 
 func TestTXTRecordIsRemovedAfterFailedValidation(t *testing.T) {
 	f := newDNSFixture(t, wildcard)
-	// Only the CA asks for recursion.
+	// Make the validation fail by refusing the CA's TXT queries. Unlike the agent's queries, they
+	// ask for recursion.
 	f.zone.Refuse(func(q *dns.Msg) bool { return q.Question[0].Qtype == dns.TypeTXT && q.RecursionDesired })
 	m := f.start(t.TempDir(), Handover{})
 	m.orderAll(t.Context())
@@ -195,7 +197,8 @@ func TestUpgradeContinuesDNSChallenge(t *testing.T) {
 	}
 }
 
-// A node dies after the validation, and another one continues its order.
+// A node dies after the CA has validated its challenge. The node that continues the order must
+// remove the TXT record.
 func TestPeerRemovesTXTRecordOfContinuedOrder(t *testing.T) {
 	f := newDNSFixture(t, wildcard)
 	dead := f.start("", Handover{})

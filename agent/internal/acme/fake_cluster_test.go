@@ -160,7 +160,7 @@ func (w *world) wantShared() {
 	}
 }
 
-// inhabitant is one node's view of the world.
+// inhabitant connects one simulated node to the world's CA and to the other nodes.
 type inhabitant struct {
 	*world
 	i int
@@ -188,7 +188,8 @@ func (w inhabitant) ask(_ context.Context, to *node.Node, message []byte) ([]byt
 	return answer, err
 }
 
-// order uses the time at which the certificate is ready as the URL of the order.
+// order simulates a certificate order. In place of a real URL, the order's URL holds the time at
+// which the certificate will be ready.
 func (w inhabitant) order(ctx context.Context, req orderRequest) (_ string, f *orderFailure) {
 	placed := req.resume
 	w.with(func() {

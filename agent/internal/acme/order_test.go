@@ -104,7 +104,8 @@ func TestUnusableOrderIsReplaced(t *testing.T) {
 	}
 }
 
-// Release 1.2 hands an order over separately from the records.
+// After an upgrade from release 1.2, the agent must continue a pending certificate order. That
+// release passes the order to the new process in a separate JSON field.
 func TestOrderFromReleasedHandover(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.must(json.Unmarshal([]byte(`{"files": {}, "order": {"name": "www.example.test",

@@ -53,7 +53,7 @@ func TestClassifyLimit(t *testing.T) {
 	}
 }
 
-// addNames puts n names before the configured ones.
+// addNames inserts n generated host names at the start of the list of names that need certificates.
 func (w *world) addNames(n int) {
 	for i := range n {
 		w.settings.Names = append([]string{fmt.Sprintf("site%d.other.test", i)}, w.settings.Names...)

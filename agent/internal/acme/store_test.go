@@ -106,7 +106,8 @@ func TestStagingCertificateIsNotReplicatedOverAnother(t *testing.T) {
 	})
 }
 
-// The files in testdata/release-1.1 were written by that release after an order at pebble.
+// The current code must load all of a certificate store that release 1.1 wrote. The files in
+// testdata/release-1.1 come from a real order at the test CA pebble.
 func TestReleasedStoreOpensWhole(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.dirs[1] = w.t.TempDir() + "/acme"

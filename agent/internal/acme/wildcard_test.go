@@ -14,7 +14,8 @@ const (
 	wildcard = "*.example.test"
 )
 
-// useWildcard makes the next nodes that start or reload cover site with a wildcard.
+// useWildcard changes the settings so that a wildcard certificate covers the test site. Nodes get
+// the new settings when they next start or reload.
 func (w *world) useWildcard(solver *dns01.Solver) {
 	s := &w.settings
 	s.Names, s.DNSNames, s.Covered, s.Solver = []string{wildcard}, []string{wildcard}, []string{site}, solver

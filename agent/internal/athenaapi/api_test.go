@@ -20,7 +20,8 @@ import (
 	"backhand/status/athena"
 )
 
-// A node's load averages do not change between beats.
+// A node's reported load changes only with its next beat. Until then, the agent must add the jobs
+// that it has assigned to the node, so that it does not keep choosing the same one.
 func TestAthenaQueriesForNodesAreCountedUntilTheirNextBeat(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byLoad"})
 	if errs != nil {
@@ -45,14 +46,15 @@ func TestAthenaQueriesForNodesAreCountedUntilTheirNextBeat(t *testing.T) {
 		e.chooseMembers(cfg, snap.Farm("web"), &athena.Question{Farm: "web", Members: 1}, s, &c)
 		by[c.Members[0].Name]++
 	}
-	// The others get ten, until their load is also 6.
+	// www1 and www2 start with a load of 1 and www3 with 6. So the first two get five extra queries
+	// each, and the rest are spread evenly.
 	if by["www1"] < 103 || by["www2"] < 103 || by["www3"] < 98 {
 		t.Errorf("chose %v", by)
 	}
 }
 
-// For any order of adding and finishing, the outstanding assignments are those that were added and
-// have neither finished nor expired. Expiry takes effect at the end of its 100 ms interval.
+// An assignment counts as outstanding from when it is added until it finishes or expires, in any
+// order of operations. Expiry is rounded up to the end of a 100 ms interval.
 func TestAssignments(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		start := time.Unix(1000, 0)
@@ -148,7 +150,7 @@ func TestLocalStatistics(t *testing.T) {
 	if err := o.update([]node.Stat{{Name: "ok", Value: 1}}, now, func() error { return fmt.Errorf("no") }); err == nil || err.Error() != "no" {
 		t.Errorf("got %v", err)
 	}
-	// Older than the stored value.
+	// A value that is older than the stored one is ignored without an error.
 	if err := push(now, node.Stat{Name: "queue", Value: 9, At: now.Add(-time.Second)}); err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +165,8 @@ func TestLocalStatistics(t *testing.T) {
 	}
 }
 
-// BenchmarkAthenaBalance uses a farm as a load balancer sees it, and the default chain for queries.
+// BenchmarkAthenaBalance measures a balance query with the default chain, for farms of different
+// sizes.
 func BenchmarkAthenaBalance(b *testing.B) {
 	for _, n := range []int{3, 100} {
 		b.Run(fmt.Sprintf("of %d physicals", n), func(b *testing.B) {

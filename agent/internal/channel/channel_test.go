@@ -17,7 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// ring maps each key number to the byte that its key is made from. The first key encrypts.
+// ring is a fake key ring. Each element holds a key's number and the byte from which the key is
+// derived. The first key is used for encryption.
 type ring [][2]byte
 
 func (r ring) Sealing() uint8 {

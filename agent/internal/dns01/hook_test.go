@@ -15,8 +15,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// newHook returns a solver that runs a script, and the file that the script sees as $0.out. Its
-// callers are not parallel: a concurrent fork would keep the script open for writing.
+// newHook returns a solver that runs the given shell script as its hook, and the path of a file
+// that the script can write to as $0.out. Tests that call it must not be parallel: a concurrent
+// fork could keep the script open for writing, which prevents executing it.
 func newHook(t *testing.T, script string) (s *Solver, out string) {
 	file := filepath.Join(t.TempDir(), "hook;x")
 	must(t, os.WriteFile(file, []byte("#!/bin/sh\n"+script+"\n"), 0o700))

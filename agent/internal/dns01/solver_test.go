@@ -84,7 +84,8 @@ func TestLocate(t *testing.T) {
 
 func TestWaitPollsEveryAuthoritativeServer(t *testing.T) {
 	t.Parallel()
-	// The resolver is not authoritative, and has the record from the start.
+	// The resolver has the TXT record from the start. That must not end the wait, because the
+	// resolver is not authoritative for the zone.
 	s, _ := newSolver(t, append(dnstest.Zone("example.test.", "127.0.0.2", "127.0.0.3"), testTXT)...)
 	var others []string // so many that the response needs TCP
 	for i := range 20 {
@@ -112,7 +113,8 @@ func TestWaitPollsEveryAuthoritativeServer(t *testing.T) {
 	}
 }
 
-// A listed server that does not serve the zone responds with a referral, and never has the record.
+// The wait for a TXT record must skip a name server that is listed for the zone but does not serve
+// it. Such a server responds with a referral and will never have the record.
 func TestWaitIgnoresServerThatIsNotAuthoritative(t *testing.T) {
 	t.Parallel()
 	s, _ := newSolver(t, append(dnstest.Zone("example.test.", "127.0.0.1", "127.0.0.2"), testTXT)...)
@@ -157,7 +159,8 @@ func TestWaitWithUnresponsiveServers(t *testing.T) {
 	}
 }
 
-// checkSingleValues checks the contract of [Provider]. values returns what the zone has.
+// checkSingleValues checks that the solver's provider adds and removes TXT values as [Provider]
+// requires. The values function returns the values that are currently in the zone.
 func checkSingleValues(t *testing.T, s *Solver, values func() []string) {
 	t.Helper()
 	second := Record{testRecord.Name, testRecord.Zone, "-one-more"}

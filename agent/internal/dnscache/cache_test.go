@@ -55,7 +55,7 @@ func (w *world) Write(line []byte) (int, error) {
 	return w.log.Write(line)
 }
 
-// change modifies the simulation's behavior from now on.
+// change runs f, which modifies the simulation, after all background activity has settled.
 func (w *world) change(f func()) {
 	synctest.Wait()
 	w.mu.Lock()
@@ -63,7 +63,7 @@ func (w *world) change(f func()) {
 	f()
 }
 
-// times returns the number of name server queries.
+// times returns how many queries the name server has received.
 func (w *world) times() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -213,7 +213,8 @@ func TestNonexistentNameLosesItsAddresses(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want("10.0.0.1", 0)
 		time.Sleep(time.Minute)
-		// Briefly, as from a name server that has just started.
+		// The name server briefly says that the name does not exist, as it might just after
+		// starting. The cache must keep the address.
 		w.change(func() { w.err = errNoName })
 		w.want("10.0.0.1", 0)
 		time.Sleep(2 * time.Second)

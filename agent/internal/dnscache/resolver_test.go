@@ -15,8 +15,8 @@ import (
 	"backhand/agent/internal/dnscache"
 )
 
-// Go's resolver reports "no such host" even if only one of its queries got that response and
-// another got none.
+// A failed lookup must not be mistaken for a name that does not exist. Go's resolver reports "no
+// such host" even if only one of its queries got that answer and another got no response.
 func TestSystemResolverDistinguishesFailureFromNotFound(t *testing.T) {
 	server := agenttest.StartNameServer(t)
 	server.Set("app.test", "::1")

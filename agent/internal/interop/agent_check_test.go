@@ -32,8 +32,8 @@ func TestASCIILine(t *testing.T) {
 	}
 }
 
-// If a poller also opens repeated connections to this agent, it sends its requests to the web
-// server through the agent.
+// pollerSet detects whether an HAProxy that polls the agent check also sends its requests through
+// the agent. It assumes so if the same address opens repeated connections to the agent.
 func TestPollerSet(t *testing.T) {
 	k := pollerSet{byAddr: map[netip.Addr]*poller{}}
 	a, b, start := netip.MustParseAddr("10.58.4.9"), netip.MustParseAddr("10.58.4.8"), time.Unix(1, 0)
@@ -102,8 +102,9 @@ func TestBaseWeightAfterDrain(t *testing.T) {
 	}
 }
 
-// Older agents replied "drain", which HAProxy keeps until it gets "ready". The agent replies
-// "ready" during the first minute of its first start, and never again.
+// HAProxy keeps a server drained after a "drain" reply, which older agents sent, until it gets
+// "ready". To clear that state, the agent replies "ready" until it has once run for a full minute,
+// and never afterwards.
 func TestReadyOnce(t *testing.T) {
 	dir, start := map[string]bool{}, time.Unix(1, 0)
 	for _, row := range []struct {
@@ -147,7 +148,8 @@ func idleCheck() *AgentCheck {
 	}, &listeners.Ports{Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
 }
 
-// ask runs the check on an in-memory connection whose client is f, and returns how long it took.
+// ask serves one agent check on an in-memory connection, and returns how long that took. The
+// function f acts as the client.
 func ask(t *testing.T, c *AgentCheck, from string, f func(client net.Conn)) time.Duration {
 	client, server := net.Pipe()
 	start := time.Now()
@@ -185,9 +187,9 @@ func TestStalledPollerIsDisconnected(t *testing.T) {
 	})
 }
 
-// HAProxy keeps the last reply forever if the agent does not return. An agent that proxied between
-// HAProxy and the web server therefore takes itself out. One that leaves a web server running keeps
-// it in, unless an operator drained it.
+// The test checks a stopping agent's last reply, which HAProxy keeps using. If HAProxy's requests
+// pass through the agent, the reply is "stopped". If they go directly to the web server, the reply
+// is "up", with weight 0% if an operator has drained the server.
 func TestFinalReplyToHAProxy(t *testing.T) {
 	now := time.Now()
 	from := netip.MustParseAddr("10.58.4.9")

@@ -43,8 +43,8 @@ func TestSpareCapacity(t *testing.T) {
 	}
 }
 
-// An announce-only agent knows about requests only from the origin's status page. It invents no
-// values that the page lacks.
+// An announce-only agent computes its spare capacity from the origin's status page. It must not
+// make up values that the page lacks.
 func TestSpareCapacityFromStatusPage(t *testing.T) {
 	for _, row := range []struct {
 		what, page string
@@ -120,8 +120,8 @@ type haproxy struct {
 	worked []float64 // in-flight requests, summed since the last beat
 }
 
-// run simulates the given minutes. For each member, it returns how far the weight moved in the last
-// minute, and the final weight.
+// run simulates the given number of minutes. For each member, it returns how much its weight varied
+// in the last minute, and its final weight.
 func (h *haproxy) run(minutes int) (swing, end []float64) {
 	const step = 100 * time.Millisecond
 	n := len(h.slots)
@@ -153,7 +153,7 @@ func (h *haproxy) step(now time.Time, at, step time.Duration) {
 	}
 	for i, slots := range h.slots {
 		h.worked[i] += h.use * can * h.weight[i] / all * step.Seconds()
-		// Beats and polls are staggered.
+		// Offset each member's timing, so that the members do not all update at the same moment.
 		if (at+time.Duration(i)*300*time.Millisecond)%h.beat == 0 {
 			if h.raw {
 				h.free[i] = spareCapacity{}
@@ -188,14 +188,16 @@ func TestWeightsDoNotOscillate(t *testing.T) {
 			}
 		}
 	}
-	// Make sure that the model can oscillate at all, or the test above would prove nothing.
+	// With unsmoothed weights the model must oscillate. Otherwise the checks above would prove
+	// nothing.
 	h := haproxy{beat: time.Second, poll: 2 * time.Second, use: 0.5, slots: alike, raw: true}
 	if swing, _ := h.run(15); slices.Max(swing) < 30 {
 		t.Errorf("without smoothing, the weights move by only %v, want at least 30", swing)
 	}
 }
 
-// A server line's default weight is 1, and HAProxy rounds down, so less than 100 % would give 0.
+// A server with HAProxy's default weight of 1 must keep getting requests under any load. HAProxy
+// rounds down, so a reply of less than 100% would reduce that weight to 0.
 func TestServerWithTheDefaultWeightStaysIn(t *testing.T) {
 	for _, use := range []float64{0, 0.1, 0.2, 0.5, 0.9, 1, 2} {
 		h := haproxy{beat: time.Second, poll: 2 * time.Second, use: use, slots: []float64{4, 4, 2}, line: 1}

@@ -8,7 +8,7 @@ import (
 	"backhand/agent/config"
 )
 
-// at is a listener that has only an address.
+// at is a fake listener that only reports an address.
 type at struct {
 	net.Listener
 	addr net.Addr

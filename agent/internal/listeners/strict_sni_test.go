@@ -39,7 +39,8 @@ func TestStrictSNI(t *testing.T) {
 	} {
 		check(name, want)
 	}
-	// Without node.server_name, agents send no name and expect a certificate for the address.
+	// A client that sends no server name is accepted if there is a certificate for the IP address.
+	// Agents connect to each other this way unless node.server_name is set.
 	l.Certificates = append(l.Certificates, ca.Pair(t, "ecdsa", 4, "127.0.0.1"))
 	check("", 4)
 	check("other.test", 0)

@@ -14,7 +14,8 @@ import (
 	"backhand/agent/internal/upgrade"
 )
 
-// openTestGroup opens a group on a free port, and claims its first socket.
+// openTestGroup opens a group of UDP sockets on a free port, and takes the first socket for this
+// process.
 func openTestGroup(t *testing.T) (g *udpGroup, address string) {
 	t.Helper()
 	err := error(syscall.EADDRINUSE)

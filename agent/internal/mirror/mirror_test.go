@@ -42,7 +42,7 @@ func (h *hearer) Tell(_ context.Context, said []node.Said) (athena.Told, error) 
 	return h.reply, h.err
 }
 
-// heard returns the updates since the last call, separated by bars.
+// heard returns the updates received since the last call, separated by " | ".
 func (h *hearer) heard() string {
 	synctest.Wait()
 	h.mu.Lock()

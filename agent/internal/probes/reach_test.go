@@ -51,7 +51,8 @@ func TestReachProbesFewMembersAndOnlyWhilePolled(t *testing.T) {
 		poll(time.Second, false, 3*reachBatch)
 		poll(10*time.Second, false, 26*reachBatch)
 
-		// An overloaded member drops new connections, but still responds on the others.
+		// A member that has recently answered a request counts as reachable although new
+		// connections to it fail, as they do when it is overloaded.
 		members[7].Live.AnsweredInTime(time.Now().Add(time.Second))
 		poll(time.Second, true, reachBatch)
 	})

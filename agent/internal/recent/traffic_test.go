@@ -107,8 +107,9 @@ func TestSlowestOmitsStreamsAndSlowClients(t *testing.T) {
 	}
 }
 
-// Half of the requests come from a scanner that never repeats a path or address. The tolerance is
-// four standard deviations of the sampling error. The sample is the same in every run.
+// The traffic estimates must stay accurate when half of the requests come from a scanner that never
+// repeats a path or address. The tolerance is four standard deviations of the sampling error, and
+// the sample is the same in every run.
 func TestEstimatesUnderLoadWithAScanner(t *testing.T) {
 	const total, span = 1_000_000, 5 * time.Minute
 	r, random := NewRecorder(testStart), rand.New(rand.NewPCG(1, 2))
@@ -216,7 +217,8 @@ func TestNewLeaderEntersAFullTable(t *testing.T) {
 	}
 }
 
-// Keys that were busy in an expired minute, and are now rare, must make room for several new ones.
+// Keys that had many requests in a minute that has since expired, and have few now, must be evicted
+// in favor of new busy keys.
 func TestFormerLeadersLoseTheirPriority(t *testing.T) {
 	paths := &table{seed: maphash.MakeSeed()}
 	var keys [][]byte // all of one set

@@ -20,7 +20,8 @@ func setAddrs(s *Set, list string) {
 	s.SetAddrs(addrs, "80", time.Now())
 }
 
-// expect compares the members that s makes of a physical with weight 6.
+// expect expands a static server with the given host and weight 6 into its replicas, and compares
+// their numbers, addresses, weights and states with want.
 func expect(t *testing.T, s *Set, host, want string) {
 	t.Helper()
 	var got []string

@@ -108,7 +108,8 @@ func (c *cluster) set(i int, value string, lifetime time.Duration) {
 	}
 }
 
-// wantAfter waits, and checks the value of the key on all hosts that are not away.
+// wantAfter lets d pass, and then checks that every connected host has the wanted value for the
+// test's key.
 func (c *cluster) wantAfter(d time.Duration, want string) {
 	c.t.Helper()
 	time.Sleep(d)
@@ -323,7 +324,8 @@ func TestLoad(t *testing.T) {
 	})
 }
 
-// Agents of different versions compare digests, so the note must not change.
+// The encoding of the gossip message with a table's digest must not change, because agents of
+// different versions compare their digests.
 func TestNoteFormat(t *testing.T) {
 	table := New(standaloneConfig(1))
 	if err := table.Merge(Record{Key: "a", Counter: 1, Node: node.ID{2}.String()}); err != nil {

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// The model cluster sends one beat per node and tick.
+// The simulation advances in ticks. Each node sends one beat per tick.
 const (
 	tickLength  = time.Second
 	silentTicks = 6
 	expiryTicks = 40
 )
 
-// modelNode is an agent. A node without farms is a load balancer.
+// modelNode is a simulated agent. If it serves no farms, it is a load balancer.
 type modelNode struct {
 	name      string
 	farms     []string
@@ -79,7 +79,7 @@ func (c *modelCluster) begin(n *modelNode, r Request) {
 	n.host.Begin(r, n.drained, c.now())
 }
 
-// restart leaves n with only the state that an agent has on disk.
+// restart simulates a restart of node n, which loses all state that an agent does not save to disk.
 func (c *modelCluster) restart(n *modelNode) {
 	var record Record
 	text, _ := json.Marshal(n.host.Record)
@@ -151,7 +151,7 @@ func (c *modelCluster) runProgram(n *modelNode) {
 	n.host.Start(c.now())
 }
 
-// reach runs the cluster, and the program of n, until n is in the step.
+// reach advances the simulation, including the deploy command on node n, until n is at step s.
 func (c *modelCluster) reach(n *modelNode, s Step) {
 	c.t.Helper()
 	for range 200 {

@@ -75,7 +75,8 @@ func (c *modelCluster) changeNetwork() {
 	}
 }
 
-// disturb performs a random action of an operator, a command or an agent.
+// disturb makes a random event happen on node n: an action of an operator, of the deploy command or
+// of the agent.
 func (c *modelCluster) disturb(n *modelNode, maxOut int) {
 	switch h, dice := n.host, c.rand.IntN(200); {
 	case dice < 2:
@@ -112,7 +113,8 @@ func (c *modelCluster) checkSafety(seed uint64, maxOut int) {
 	for _, n := range c.nodes {
 		seen, listed := c.nodes[0].table[n.name]
 		for _, farm := range n.farms {
-			// The load balancer's view counts too, because a host is out until it is used again.
+			// A host also counts as out of service while the load balancer still considers it
+			// drained.
 			if n.host.Step.HasTurn() || n.host.Step == Failed || seen.peer.Drained {
 				if out[farm]++; out[farm] > maxOut {
 					c.t.Fatalf("seed %d, tick %d: %d members of %s are out", seed, c.ticks, out[farm], farm)

@@ -30,7 +30,8 @@ func newPair(t *testing.T, a, b []Site) *pair {
 
 func (p *pair) reload(i int, sites []Site) { p.d[i].SetTable(NewTable(sites, false), p.now) }
 
-// run lets time pass and returns the sites that each of the two reports.
+// run simulates the given number of seconds. For each of the two load balancers, it returns the
+// sites that it reports as having different routes.
 func (p *pair) run(seconds int) (reported [2]string) {
 	for range seconds {
 		p.now = p.now.Add(time.Second)
@@ -60,7 +61,7 @@ func (p *pair) expect(seconds int, want string) {
 	}
 }
 
-// sites parses "name=routes name=routes".
+// sites parses a list of sites in the form "name=routes name=routes".
 func sites(text string) (all []Site) {
 	for word := range strings.FieldsSeq(text) {
 		name, routes, _ := strings.Cut(word, "=")
@@ -126,7 +127,8 @@ func TestThousandsOfSitesAreComparedWithinAMinute(t *testing.T) {
 	p.loss = 0.3
 	p.expect(60, "<x>")
 
-	// Every bucket differs, because each has sites that the other lacks.
+	// Give each load balancer 1,000 sites that the other lacks, so that every hash bucket differs
+	// between them.
 	own := func(prefix, more string) []Site {
 		return slices.Concat(manySites("s", 3000), manySites(prefix, 1000), sites(more))
 	}

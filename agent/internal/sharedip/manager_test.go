@@ -16,7 +16,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// world is hosts in memory, with real keepers and boards.
+// world simulates hosts and their network in memory. The hosts run the real code that manages
+// shared addresses.
 type world struct {
 	t        *testing.T
 	hosts    []*host
@@ -137,7 +138,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// holders returns a word for each address.
+// holders returns, for each shared address, the concatenated names of the hosts that have it.
 func (w *world) holders() []string {
 	words := make([]string, len(w.settings.Shared))
 	for i, a := range w.settings.Shared {

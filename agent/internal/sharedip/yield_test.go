@@ -31,7 +31,8 @@ func (h *host) Links(of, _ []netip.Addr) []Link {
 	}}
 }
 
-// behindProxy is a segment in which a virtual switch replies to ARP requests for the gateway.
+// behindProxy is the number of a simulated network segment in which a virtual switch answers ARP
+// requests on behalf of the gateway.
 const behindProxy = 2
 
 func (h *host) Solicit(_ string, _, to netip.Addr, _ bool) error {
@@ -52,10 +53,12 @@ func (h *host) Replied(_ string, a netip.Addr) Reply {
 	return h.replies[a]
 }
 
-// In every scenario, a holds the address and b is its standby. The agent needs up to one second to
-// notice that it reaches no member, which leaves two for the move.
+// A host that cannot serve gives up its shared address, but only to a host that can. In every
+// scenario, host a starts with the address and host b is its standby. The move must take at most
+// two seconds, in addition to the second that the agent needs to notice the problem.
 func TestHolderYieldsOnlyToAHostThatCanServe(t *testing.T) {
-	// failFarm and repairFarm let the hosts notice in the least favorable order.
+	// failFarm and repairFarm simulate an outage of all members and its end. The hosts notice each
+	// event in the order that is most likely to cause a needless move of the address.
 	failFarm := func(w *world, a, b *host) {
 		a.noMembers = true
 		w.after(0.5, "a")

@@ -71,7 +71,8 @@ func (f *fakeCollectors) addSpans(n int, wait time.Duration) {
 	synctest.Wait()
 }
 
-// check compares the spans at the endpoint "good", the lost spans and a part of the finding.
+// check verifies the number of spans that the endpoint "good" has received and the number of lost
+// spans, and that the reported finding contains the given text.
 func (f *fakeCollectors) check(received int, lost uint64, finding string) {
 	f.t.Helper()
 	var info status.Info

@@ -191,7 +191,8 @@ func TestOpenLoopLatencyCountsFromScheduledTime(t *testing.T) {
 	if r.Bad() > 0 || r.Unsent > 0 {
 		t.Fatalf("got %+v, want all requests sent and no bad responses", r)
 	}
-	// About half of the requests were due during the pause. On average they waited for half of it.
+	// About half of the requests were scheduled during the server's pause, so the pause must show
+	// in the median latency as well as in the maximum.
 	if r.P50 < 1000 || r.Max < float64(pause.Microseconds()) {
 		t.Errorf("got p50 %v us, max %v us; want the pause to affect more than the first request", r.P50, r.Max)
 	}

@@ -14,7 +14,8 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// member is a fake that acts as an origin or a front and records its control requests.
+// member is a fake server that can act as an origin or a load balancer. It records the control
+// requests that it receives.
 type member struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -92,7 +93,8 @@ func TestRun(t *testing.T) {
 	if failed < want/10-1 || failed > want/10+1 || !strings.Contains(r.FirstError, "503") {
 		t.Errorf("%d of %d requests failed, first error %q; want a tenth and 503", failed, want, r.FirstError)
 	}
-	// The fake front's metrics count every request as refused.
+	// The fake load balancer reports every request as refused in its metrics, so expect about one
+	// refusal per request.
 	if r.Refusals < float64(want)/2 || r.Refusals > float64(len(drawn.Requests)) || r.CPU <= 0 || r.CPU > 1 || r.CPUPeak < r.CPU {
 		t.Errorf("implausible results: %v refusals of %d requests, CPU %v, peak CPU %v", r.Refusals, want, r.CPU, r.CPUPeak)
 	}

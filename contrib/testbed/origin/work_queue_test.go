@@ -62,7 +62,8 @@ func TestWorkQueue(t *testing.T) {
 	}
 }
 
-// When a timer fires late, the next job counts as started when its slot became free.
+// A timer that fires late must not delay the waiting jobs. Each job counts as started at the time
+// when the previous job should have ended.
 func TestLateTimersDoNotReduceCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st, now := NewWorkQueue(1), time.Now()

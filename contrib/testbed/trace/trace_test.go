@@ -39,8 +39,8 @@ func TestParetoMeanAndVariation(t *testing.T) {
 		near(t, "the minimum", p.quantile(0), p.low, 1e-9)
 		near(t, "the maximum", p.quantile(math.Nextafter(1, 0)), p.high, 1e-6)
 	}
-	// The average of evenly spaced quantiles equals the mean, so quantile and moment describe the
-	// same distribution.
+	// The quantile function and the mean must describe the same Pareto distribution, so the average
+	// of evenly spaced quantiles must equal the mean.
 	p, sum := newPareto(exponent, .05, 2.3), 0.
 	const steps = 1_000_000
 	for i := range steps {
@@ -50,7 +50,7 @@ func TestParetoMeanAndVariation(t *testing.T) {
 	near(t, "the minimum work", p.low, .01766, 1e-3)
 }
 
-// The expected value is the request rate for the default spec's 24 members.
+// The default spec, which has 24 members, must produce about 1,335 requests per second.
 func TestRate(t *testing.T) { near(t, "the rate", defaultSpec().Rate(), 1335, .001) }
 
 func TestTraceMatchesSpec(t *testing.T) {
@@ -93,7 +93,8 @@ func TestRandomStreamsAreIndependent(t *testing.T) {
 	}
 }
 
-// states returns each member's slowness and the number of failing members at the given time.
+// states replays the events up to the given time. It returns the slowdown factor of each member and
+// the number of members that are failing.
 func states(events []Event, members int, at time.Duration) (by []float64, failing int) {
 	by = make([]float64, members)
 	fails := make([]bool, members)

@@ -39,8 +39,8 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// simulateBeats returns the arrival times of the beats that are not lost, with the jitter of a real
-// agent, and the number of beats sent.
+// simulateBeats simulates an agent that sends beats with realistic jitter over a lossy network. It
+// returns the arrival times of the delivered beats and the number of beats sent.
 func simulateBeats(r *rand.Rand, loss float64, lasts time.Duration) (came []time.Duration, sent int) {
 	came = []time.Duration{0}
 	for at := time.Duration(0); at < lasts; sent++ {
@@ -52,8 +52,9 @@ func simulateBeats(r *rand.Rand, loss float64, lasts time.Duration) (came []time
 	return came, sent
 }
 
-// Two polls per second find every beat and every overlong silence, even though an agent shows a
-// beat with some delay. The number of alarms matches ExpectedAlarms.
+// Polling an agent twice per second must detect every beat and raise an alarm for every long gap
+// between beats, although the agent reports each beat with a delay. The number of alarms must match
+// ExpectedAlarms.
 func TestPollingFindsAllAlarms(t *testing.T) {
 	const loss, lasts = .3, 100 * time.Hour
 	r := rand.New(rand.NewPCG(1, 2))
@@ -79,8 +80,8 @@ func TestPollingFindsAllAlarms(t *testing.T) {
 			t.Errorf("at %v: got an uncertain result", at)
 		}
 	}
-	// A beat that is shown late makes a silence just below the limit look too long. The same
-	// happens to byAge.
+	// Allow 2% extra alarms. If the agent reports a beat late, a gap that is just below the limit
+	// appears to exceed it.
 	if alarms < silences || alarms > silences+silences/50 {
 		t.Errorf("got %d alarms for %d silences", alarms, silences)
 	}

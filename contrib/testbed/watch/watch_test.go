@@ -19,8 +19,8 @@ const beatEvery = 100 * time.Millisecond
 type agent struct {
 	*httptest.Server
 	began       time.Time
-	deaf, hears time.Duration // it receives no beats between these times
-	rows        int           // number of peers that it lists
+	deaf, hears time.Duration // the agent receives no beats between these times
+	rows        int           // number of peers that the agent lists
 
 	mu    sync.Mutex
 	works int

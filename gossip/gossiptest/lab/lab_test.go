@@ -60,8 +60,8 @@ func (p *probe) send(t *testing.T, text string) {
 	}
 }
 
-// receiveUntil returns the received datagrams as "text from address", up to and including last. It
-// gives up after 5 s.
+// receiveUntil reads datagrams until one has the text given in last, or until 5 s have passed. It
+// returns each datagram in the form "text from address".
 func (p *probe) receiveUntil(t *testing.T, last string) []string {
 	t.Helper()
 	if err := p.conn.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
@@ -83,8 +83,8 @@ func (p *probe) receiveUntil(t *testing.T, last string) []string {
 	}
 }
 
-// Three hosts and one from another network send to the group. Each subtest restores the lab's
-// state.
+// TestMulticast checks multicast delivery between three lab hosts and a fourth host from another
+// subnet. The subtests share the lab, so each must undo its changes.
 func TestMulticast(t *testing.T) {
 	l := New(t, 3)
 	l.AddForeign(netip.MustParsePrefix("192.168.77.9/24"))
@@ -142,7 +142,7 @@ func TestMulticast(t *testing.T) {
 		}
 		three.host.Clear()
 		one.send(t, "z")
-		// 200 of 400 with a standard deviation of 10.
+		// Expect 200 of the 400 datagrams to arrive. The standard deviation is 10.
 		if n := len(three.receiveUntil(t, "z")); n < 120 || n > 280 {
 			t.Errorf("received %d of 400, want about half", n)
 		}
@@ -183,7 +183,8 @@ func TestProgramsOnHosts(t *testing.T) {
 	})
 }
 
-// exchange sends "a" from first and then "z" from second, and returns what receiver gets.
+// exchange sends "a" from the first probe and then "z" from the second. It returns the datagrams
+// that arrive at the receiver.
 func exchange(t *testing.T, first, second, receiver *probe) []string {
 	t.Helper()
 	first.send(t, "a")
@@ -198,7 +199,8 @@ func checkReceived(t *testing.T, got []string, want ...string) {
 	}
 }
 
-// waitForDelivery sends datagrams until receiver gets one, and then drains receiver.
+// waitForDelivery sends datagrams until one arrives at the receiver, and then discards any others
+// that have arrived.
 func waitForDelivery(t *testing.T, from, receiver *probe) {
 	t.Helper()
 	Eventually(t, 5*time.Second, func() error {
@@ -262,7 +264,8 @@ func TestTwoLabsSideBySide(t *testing.T) {
 	}
 }
 
-// A killed test cannot clean up, so the janitor must remove its lab.
+// A test process that is killed cannot clean up, so a separate janitor process must remove its
+// network namespaces.
 func TestLabOfAKilledTestIsRemoved(t *testing.T) {
 	if os.Getenv("LAB_TO_BE_KILLED") != "" {
 		l := New(t, 1)

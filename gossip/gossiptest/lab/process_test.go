@@ -64,7 +64,7 @@ func TestProcess(t *testing.T) {
 }
 
 func TestProcessHasOwnProcessGroup(t *testing.T) {
-	p := Start(t, sh("kill -TERM 0; sleep 1000")) // as Apache does
+	p := Start(t, sh("kill -TERM 0; sleep 1000")) // signals its process group, as Apache does
 	if err := p.Wait(within(t, 10*time.Second)); err == nil || p.ExitCode() != -1 {
 		t.Errorf("got %v, want the process killed by the signal", err)
 	}
@@ -87,8 +87,8 @@ func TestUntil(t *testing.T) {
 	}
 }
 
-// Cleanup signals all programs of a test before it waits for any. Here the second program exits
-// only after the first was signaled.
+// Cleanup must signal all programs of a test before it waits for any of them. To check this, the
+// second program exits only after the first has received its signal.
 func TestProgramsOnHostsStopTogether(t *testing.T) {
 	Need(t, "root", "ip")
 	h, first := New(t, 1).Host(1), filepath.Join(t.TempDir(), "first")

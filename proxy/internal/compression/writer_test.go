@@ -43,8 +43,9 @@ func appendTo(out *bytes.Buffer) func([]byte) error {
 
 func discard([]byte) error { return nil }
 
-// checkRoundTrip flushes after each part. The writer loses its encoder at step loseAt: step 2i
-// precedes the Write of part i, step 2i+1 its Flush, and the last step precedes Close.
+// checkRoundTrip compresses the parts, flushing after each, and checks that they decode correctly.
+// The parameter loseAt selects when the memory budget takes the writer's encoder away: 2i is before
+// writing part i, 2i+1 is before flushing it, and 2*len(parts) is before Close.
 func checkRoundTrip(t *testing.T, loseAt int, parts ...[]byte) {
 	for _, coding := range []string{Gzip, Zstd} {
 		var out bytes.Buffer
@@ -131,7 +132,7 @@ func TestEncodersFitTheirReservation(t *testing.T) {
 
 func TestLongResponsesLeaveEncodersForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		share := &memory.NewBudget(128 << 20).Encoders // 8 zstd encoders
+		share := &memory.NewBudget(128 << 20).Encoders // enough for 8 zstd encoders
 		open := func(length int64) (n int) {
 			for range 20 {
 				if w := NewWriter(Zstd, length, share, discard); w != nil {
@@ -155,7 +156,7 @@ func TestLongResponsesLeaveEncodersForOthers(t *testing.T) {
 
 func TestOlderResponseGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		share := &memory.NewBudget(48 << 20).Encoders // half of it holds one zstd encoder
+		share := &memory.NewBudget(48 << 20).Encoders // one zstd encoder fits in half of this share
 		old := NewWriter(Zstd, -1, share, discard)
 		defer old.Release()
 		time.Sleep(time.Hour + leaseTime/2)

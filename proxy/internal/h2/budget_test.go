@@ -14,7 +14,8 @@ import (
 
 const testBudget = 16 << 20
 
-// inBudget runs a test with a budget, all of which must be free at the end.
+// inBudget runs test with a memory budget of the given size, and checks that all memory is released
+// afterwards.
 func inBudget(t *testing.T, limit int64, test func(t *testing.T, b *Budget)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -29,13 +30,13 @@ func inBudget(t *testing.T, limit int64, test func(t *testing.T, b *Budget)) {
 	})
 }
 
-// uploader is a client that obeys flow control, and sends as much as it allows.
+// uploader is a client that sends as much body data as HTTP/2 flow control allows.
 type uploader struct {
 	*client
 	roundTrip     time.Duration
 	connWindow    int
 	initialWindow int
-	streams       []*upload // by ID / 2
+	streams       []*upload // indexed by stream ID / 2
 	sent          int       // body bytes
 	chunk         []byte
 }
@@ -53,7 +54,7 @@ func newUploader(t *testing.T, a *Account, serve func(*Stream)) *uploader {
 	}
 }
 
-// open starts n requests. Those with a size of 0 are GETs.
+// open starts n requests with bodies of the given size. If size is 0, the requests are GETs.
 func (u *uploader) open(n, size int, headers ...string) (last *upload) {
 	for range n {
 		id := uint32(2*len(u.streams) + 1)
@@ -68,7 +69,7 @@ func (u *uploader) open(n, size int, headers ...string) (last *upload) {
 	return last
 }
 
-// send writes the data that the windows allow, and returns its size.
+// send writes as much data as the flow-control windows allow, and returns the number of bytes.
 func (u *uploader) send() (total int) {
 	for i, s := range u.streams {
 		for n := 0; ; total += n {
@@ -87,7 +88,8 @@ func (u *uploader) send() (total int) {
 	return total
 }
 
-// receive processes the server's frames after a round trip, and reports whether there were any.
+// receive waits for one round trip, processes the server's frames, and reports whether there were
+// any.
 func (u *uploader) receive() (got bool) {
 	time.Sleep(u.roundTrip)
 	synctest.Wait()
@@ -128,7 +130,7 @@ func (u *uploader) receive() (got bool) {
 	return got
 }
 
-// settle lets the clients send, all at once in each round, until nothing more happens.
+// settle runs rounds in which all clients send and then receive, until no client makes progress.
 func settle(clients ...*uploader) {
 	for round, busy := 0, true; busy && round < 10_000; round++ {
 		busy = false
@@ -161,7 +163,8 @@ func readAndAnswer(s *Stream) {
 	}
 }
 
-// stallUploads answers GETs, and reads nothing of other requests until resume is closed.
+// stallUploads returns a handler that answers GETs at once, but does not read the body of any other
+// request until resume is closed.
 func stallUploads(resume chan struct{}) func(*Stream) {
 	return func(s *Stream) {
 		if !s.noBody {
@@ -176,7 +179,8 @@ func stallUploads(resume chan struct{}) func(*Stream) {
 	}
 }
 
-// The clients send their first data before they have seen any SETTINGS.
+// Uploads must stay within the memory budget, even if clients start to send before they have
+// received the server's SETTINGS.
 func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 	for name, headers := range map[string][]string{
 		"with length":    {"content-length", "70000"},

@@ -82,7 +82,8 @@ func TestConnLifecycle(t *testing.T) {
 	}
 }
 
-// Each flood is tolerated up to its limit, and closes the connection within 10% beyond it.
+// The server tolerates each kind of frame flood up to a limit. It must close the connection before
+// the flood exceeds that limit by 10%.
 func TestFloodLimits(t *testing.T) {
 	begin := func(c *client) { _ = c.WriteRawFrame(headersFrame, 0, 1, nil) }
 	for _, tc := range []struct {
@@ -161,7 +162,7 @@ func TestRefusedStreamsAreNotResets(t *testing.T) {
 	})
 }
 
-// stuck blocks the connection with a reply that the client does not read.
+// stuck blocks the server's writes, by triggering a reply that the client does not read.
 func stuck(c *client) {
 	c.stopsReading()
 	_ = c.WritePing(false, [8]byte{})
@@ -230,8 +231,9 @@ func TestHPACKBombFailsOnlyItsStream(t *testing.T) {
 	})
 }
 
-// For any input in any pieces: nothing panics or leaks, x/net can parse all output, and every frame
-// that x/net treats as a connection error is one here too.
+// FuzzFrames sends arbitrary input, split at arbitrary points. The server must not panic or leak,
+// and x/net/http2 must be able to parse all its output. Any frame that is a connection error in
+// x/net/http2 must be one here too.
 func FuzzFrames(f *testing.F) {
 	for _, seed := range []func(c *client){
 		func(c *client) { c.get(1, "cookie", "a=1"); c.get(3, "priority", "u=1") },

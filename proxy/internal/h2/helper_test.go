@@ -22,7 +22,7 @@ type memWire struct {
 	mu     sync.Mutex
 	out    bytes.Buffer
 	sends  int
-	stuck  chan struct{} // closed when the client reads again; nil: it reads
+	stuck  chan struct{} // closed when the client resumes reading; nil while it is reading
 	ended  bool          // by CloseWrite
 	closed chan struct{}
 }
@@ -55,8 +55,8 @@ func (w *memWire) CloseWrite() {
 func (w *memWire) Delivered() bool { return true }
 func (w *memWire) Close() error    { close(w.closed); return w.PipeReader.Close() }
 
-// client is the client end of a connection in a synctest bubble, and also its handler. It uses
-// x/net's framer. Its writes are buffered until hears sends them at once.
+// client is the client end of a test connection, and also serves as the server's handler. It uses
+// the framer of x/net/http2. Its writes are buffered until the method hears sends them.
 type client struct {
 	*http2.Framer
 	t      *testing.T
@@ -76,7 +76,7 @@ func (c *client) StreamRefused()  {}
 func (c *client) Limits() *Limits { return &testLimits }
 func (c *client) Panicked(r any)  { c.panics <- r }
 
-// talk runs a test on a connection after both prefaces.
+// talk opens a connection, exchanges the client and server prefaces, and then runs test.
 func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -173,7 +173,7 @@ func (c *client) wants(want string) {
 	}
 }
 
-// wantsAfter is like wants, for frames that arrive after exactly d.
+// wantsAfter checks that the expected frames arrive after exactly the duration d.
 func (c *client) wantsAfter(d time.Duration, want string) {
 	c.t.Helper()
 	c.wants("")

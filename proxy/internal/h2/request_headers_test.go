@@ -15,8 +15,8 @@ import (
 	"backhand/proxy/h1"
 )
 
-// headOf returns the HTTP/1 form of the headers with | for line ends, or the reason why this
-// package or h1 rejects them.
+// headOf converts HTTP/2 headers to their HTTP/1 form, with "|" for each line end. If this package
+// or h1 rejects the headers, it returns the reason instead.
 func headOf(fields []string, ended bool) string {
 	var l headerList
 	new(dynamicTable).decode(literals(fields...), &l, testLimits.maxHeaderListSize())
@@ -99,8 +99,8 @@ func TestRequestHeaders(t *testing.T) {
 	}
 }
 
-// An accepted block has the same headers in x/net, and net/http parses its HTTP/1 form as one
-// equivalent request.
+// FuzzRequestHeaders checks two things for each accepted header block: x/net decodes the same
+// headers, and net/http parses the HTTP/1 form as a single equivalent request.
 func FuzzRequestHeaders(f *testing.F) {
 	f.Add([]byte("\x82\x86\x84\x41\x01a\x00\x01x\x03a b\x60\x01a\xbe"), true)
 	f.Add([]byte("\x3f\x45\x83\x87\x04\x02/x\x01\x01a\x5c\x015"), false)

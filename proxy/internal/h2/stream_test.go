@@ -88,7 +88,7 @@ func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
 		c.wants("1 WINDOW 1048576, 1 200, 1 'hello' END")
 		c.upload(1, 1<<20)
 		c.data(1, true, "")
-		c.wants("0 WINDOW 1") // which wakes curl 7
+		c.wants("0 WINDOW 1") // curl 7 notices the end of its upload only when another frame arrives
 		c.post(3, "content-length", "2000000")
 		c.wants("3 200, 3 'hello' END, 3 RST NO_ERROR")
 	})
@@ -222,8 +222,8 @@ func TestClosedWindow(t *testing.T) {
 	}
 }
 
-// A client that reads nothing does not block the writer beyond its deadline, and little data is
-// queued for it.
+// If a client reads nothing, a write to it must fail at its deadline, and only a little data may be
+// queued in the meantime.
 func TestWriteDeadlineOnBlockedConn(t *testing.T) {
 	talk(t, func(s *Stream) {
 		begun := time.Now()
@@ -269,7 +269,7 @@ func TestPanicEndsOneStreamEvenWithTheMutexHeld(t *testing.T) {
 func TestStoppedWatchIsNotCalled(t *testing.T) {
 	talk(t, func(s *Stream) {
 		for s.Flush() == nil {
-			watching := true // the race detector sees a late call, too
+			watching := true // unsynchronized, so that the race detector also reports a late call
 			s.OnAbort(func() {
 				if !watching {
 					t.Error("the callback ran after stop")

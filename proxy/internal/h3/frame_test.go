@@ -11,7 +11,7 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// haltingReader returns one byte at a time, each after a timeout.
+// haltingReader alternates between returning a timeout error and returning one byte.
 type haltingReader struct {
 	r      io.Reader
 	halted bool

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzDecimal compares both functions with package strconv.
+// FuzzDecimal compares this package's decimal number functions with package strconv.
 func FuzzDecimal(f *testing.F) {
 	for _, s := range []string{
 		"", ".", "0", "007", "1.", ".5", "1.2.3", "1..2", "18.3", "0.1", "1e3", "-1", "1_0", "16777217",

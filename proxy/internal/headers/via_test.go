@@ -40,7 +40,8 @@ func TestHasLoop(t *testing.T) {
 	}
 }
 
-// No incoming value can hide the pass that an agent adds.
+// FuzzCDNLoop checks that an agent always finds the entry that it appended to CDN-Loop, whatever
+// the header contained before.
 func FuzzCDNLoop(f *testing.F) {
 	f.Add(`a; b="c, backhand-feedface;pass=`, "web")
 	f.Fuzz(func(t *testing.T, value, farm string) {
@@ -76,7 +77,8 @@ func TestViaWithoutAgents(t *testing.T) {
 	}
 }
 
-// The result is an ordered part of the line that names no agent, and filtering is idempotent.
+// FuzzVia checks the removal of agents from a Via header. The remaining entries must keep their
+// order and name no agent, and filtering them again must change nothing.
 func FuzzVia(f *testing.F) {
 	f.Add("1.1 a (b, c), 1.1 backhand-01234567")
 	f.Fuzz(func(t *testing.T, s string) {

@@ -75,7 +75,7 @@ func TestAppendLoad(t *testing.T) {
 	}
 }
 
-// Any meter reading survives a round trip to six digits.
+// Formatting and parsing a load report preserves its values to six digits.
 func TestLoadRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := node.Load{

@@ -87,7 +87,7 @@ func TestFileIsReloaded(t *testing.T) {
 	want("a missing file rejects all users", false, false)
 }
 
-// slow is a hash that takes a second.
+// slow is a fake password hash that takes a second to verify.
 type slow struct{ calls atomic.Int32 }
 
 func (s *slow) MatchesPassword(p string) bool {
@@ -134,7 +134,7 @@ func FuzzParse(f *testing.F) {
 		if us.decoy == nil && mistakes == nil {
 			t.Error("got neither a user nor an error")
 		}
-		if us.decoy != nil && !strings.Contains(text, "$1") && us.decoy.hash.MatchesPassword("another") { // bcrypt from 10 on takes long
+		if us.decoy != nil && !strings.Contains(text, "$1") && us.decoy.hash.MatchesPassword("another") { // skips bcrypt costs of 10 and more, which are slow
 			t.Error("a wrong password matches")
 		}
 	})

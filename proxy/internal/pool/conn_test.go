@@ -57,7 +57,7 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 	return c, m
 }
 
-// arrives waits until data is readable on c, if it is a socket.
+// arrives waits until data is readable on c. It does nothing if c is not a socket.
 func arrives(t *testing.T, c *Conn) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); c.Peek() == socket.PeekEmpty; runtime.Gosched() {
@@ -91,7 +91,7 @@ func TestClosedByPeer(t *testing.T) {
 		} {
 			t.Run(kind+" "+row.name, func(t *testing.T) {
 				c, m := memberPair(t, kind)
-				if kind == "TLS" { // after the first response, when tickets were read
+				if kind == "TLS" { // simulates the state after a first response, when session tickets have been read
 					go func() { _, _ = io.WriteString(m, "1") }()
 					if _, err := io.ReadFull(c.Conn(), make([]byte, 1)); err != nil {
 						t.Fatal(err)
@@ -125,7 +125,7 @@ func TestClosedByPeer(t *testing.T) {
 
 func TestClosedByPeerOfANewTLSConnection(t *testing.T) {
 	c, m := memberPair(t, "TLS")
-	if err := m.(*tls.Conn).Handshake(); err != nil { // else its close would be a reset
+	if err := m.(*tls.Conn).Handshake(); err != nil { // without the handshake, closing would send a reset
 		t.Fatal(err)
 	}
 	if arrives(t, c); c.ClosedByPeer() {
@@ -149,7 +149,7 @@ func TestClosedByPeerReadsNothing(t *testing.T) {
 	if n, err := c.Conn().Read(b); n != 1 || err != nil {
 		t.Errorf("read %d, %v; want the peeked byte", n, err)
 	}
-	// A deadline that has passed does not hide anything.
+	// ClosedByPeer must give the right result even if the read deadline has passed.
 	_ = c.Conn().SetReadDeadline(time.Unix(1, 0))
 	if _, err := c.Conn().Read(b); !errors.Is(err, os.ErrDeadlineExceeded) || c.ClosedByPeer() {
 		t.Errorf("got %v, want a timeout and an open connection", err)

@@ -8,8 +8,8 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// A host that acknowledges packets is alive, however little it reads. Each case gives the TCP_INFO
-// of a connection for each second.
+// A host that acknowledges packets must count as alive, however little it reads. Each test case
+// gives a connection's TCP_INFO values, second by second.
 func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 	ms := func(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 	for _, row := range []struct {
@@ -56,7 +56,8 @@ func TestDeadHostIsDistinguishedFromBusyHost(t *testing.T) {
 	}
 }
 
-// A network partition occurred and healed while the connection was idle.
+// No request may fail because an idle connection was lost during a network partition that has since
+// healed.
 func TestConnectionLostWhileIdleFailsNoRequest(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

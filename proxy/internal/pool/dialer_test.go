@@ -173,8 +173,8 @@ func TestOpenTimesOut(t *testing.T) {
 	}
 }
 
-// tlsMember is a web server on loopback that speaks TLS, as origin.test and 127.0.0.1. Each
-// connection gets one byte.
+// tlsMember is a TLS server on loopback with a certificate for origin.test and 127.0.0.1. It writes
+// one byte to each connection.
 type tlsMember struct {
 	addr   string
 	roots  *x509.CertPool
@@ -279,7 +279,8 @@ func TestOpenResumesTLS(t *testing.T) {
 	defer ps.CloseIdle()
 	cfg := &tls.Config{RootCAs: m.roots}
 	for n, resumed := range []bool{false, true} {
-		// A reload that leaves TLS alone leaves its sessions, too.
+		// Changing Conns simulates a reload. The TLS settings stay the same, so the session must be
+		// resumed.
 		p := ps.PoolFor(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Options{TLS: cfg, Conns: 5 + n}, 10*time.Second)
 		c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 		if err != nil {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// testHolder is a request whose client has stalled since it got its connection, or never stalls.
+// testHolder is a request that holds a pooled connection. Its client either stalls from the start
+// or never stalls.
 type testHolder struct {
 	conn    atomic.Pointer[Conn]
 	stalls  bool
@@ -28,7 +29,7 @@ func (h *testHolder) Evict() {
 	go h.conn.Load().Drop()
 }
 
-// request starts n requests of a client, which keep their connections.
+// request starts n requests for the given client. The requests do not release their connections.
 func (l *poolLab) request(client uint64, n int, stalls bool) (all []*testHolder) {
 	for range n {
 		h, p := &testHolder{stalls: stalls}, l.pool()
@@ -78,7 +79,7 @@ func TestClientAboveItsShareGoesLast(t *testing.T) {
 func TestEviction(t *testing.T) {
 	for _, tc := range []struct {
 		name             string
-		stalled, healthy int // of the first client, which holds all 8 connections
+		stalled, healthy int // requests of the first client, which holds all 8 connections
 		after            time.Duration
 		visitor          uint64
 		visits, want     int
@@ -115,7 +116,7 @@ func TestClientCannotRefillEvictedConnections(t *testing.T) {
 		time.Sleep(stallTimeout)
 		for i := range 20 {
 			visit := l.request(2, 1, false)
-			l.request(1, 1, true) // takes the connection after the visitor
+			l.request(1, 1, true) // queues behind the request of client 2
 			time.Sleep(DefaultQueueTimeout * 3 / 4)
 			if served, _ := countHolders(visit); served != 1 {
 				t.Fatalf("visit %d was not served", i)

@@ -31,7 +31,7 @@ type poolWalk struct {
 	over string // the first violation
 }
 
-// walked is one request for a connection.
+// walked records one request for a connection during a poolWalk.
 type walked struct {
 	start, granted, end time.Time // granted is when it got a connection or a slot; zero if never
 	cancelled           bool
@@ -74,7 +74,7 @@ func TestPoolAgainstModel(t *testing.T) {
 
 func ms(rnd *rand.Rand, n int) time.Duration { return time.Duration(rnd.IntN(n)) * time.Millisecond }
 
-// request takes or makes a connection, uses it and gives it back or drops it.
+// request gets a connection from the pool, uses it, and then either releases or drops it.
 func (w *poolWalk) request(rnd *rand.Rand) {
 	time.Sleep(ms(rnd, 30))
 	r := &walked{start: time.Now()}
@@ -123,7 +123,8 @@ func (w *poolWalk) request(rnd *rand.Rand) {
 	w.look(p)
 }
 
-// dial uses a slot. It connects at once, connects after a delay, or fails.
+// dial is the pool's dial function. At random, it connects at once, connects after a delay, or
+// fails.
 func (w *poolWalk) dial(ctx context.Context, _ netip.Addr, _ string) (net.Conn, error) {
 	ctx.Value(walkedKey{}).(*walked).granted = time.Now()
 	if n := w.open.Add(1); n > int64(w.reach[0].Conns) {
@@ -174,7 +175,7 @@ func (w *poolWalk) look(p *Pool) {
 	}
 }
 
-// check checks what each request got.
+// check verifies the recorded result of every request.
 func (w *poolWalk) check() {
 	if w.over != "" {
 		w.t.Error(w.over)

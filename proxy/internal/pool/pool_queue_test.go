@@ -134,7 +134,8 @@ func TestPoolWaitCanceled(t *testing.T) {
 	}
 }
 
-// A connection handed over just as ctx ends goes to the pool or to the next waiter.
+// If a waiter's context ends just as it is handed a connection, the connection must go to the next
+// waiter or back to the pool.
 func TestPoolCancelRacesWithHandoff(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Options{Conns: 1, Queue: time.Hour}

@@ -22,10 +22,10 @@ type poolLab struct {
 	ps    *Set
 	reach *Options
 	dest  Destination
-	from  atomic.Pointer[netip.Addr] // our own address
+	from  atomic.Pointer[netip.Addr] // the local address from which the pools dial
 
 	mu    sync.Mutex
-	peers []net.Conn // the member's ends, in the order in which they came
+	peers []net.Conn // the member's ends of the connections, in dial order
 	told  []error
 }
 
@@ -95,7 +95,7 @@ func (l *poolLab) open() *Conn {
 	return c
 }
 
-// opens makes n connections and leaves them idle, one after the other.
+// opens opens n connections and then releases them to the pool in order.
 func (l *poolLab) opens(n int) []*Conn {
 	l.t.Helper()
 	var list []*Conn
@@ -128,7 +128,7 @@ func (l *poolLab) start(ctx context.Context, hdr []byte) *opening {
 	return o
 }
 
-// now waits until all goroutines block and returns the result so far.
+// now waits until all goroutines block, and returns the result of the Open call so far.
 func (o *opening) now() opened {
 	synctest.Wait()
 	if e := o.end.Load(); e != nil {
@@ -221,7 +221,7 @@ func TestPoolIdleLimit(t *testing.T) {
 				}
 				list[1].Release(time.Now())
 				time.Sleep(time.Second + minSweepInterval)
-				l.wantStats(1, 1, 0) // the sweep found the first, and left the second
+				l.wantStats(1, 1, 0) // only the first connection has expired
 				l.wantClosed(true, false)
 				time.Sleep(row.limit)
 				l.wantStats(0, 0, 0)
@@ -335,8 +335,8 @@ func TestPoolReloadsDialSettings(t *testing.T) {
 	})
 }
 
-// The connection limit covers all server names of a member. At the limit, the longest-idle
-// connection is closed to make room.
+// A member's connection limit is shared by all TLS server names. At the limit, the connection that
+// has been idle longest is closed to make room.
 func TestPoolMatchesConnsByServerName(t *testing.T) {
 	inPoolLab(t, func(t *testing.T, l *poolLab) {
 		l.reach = &Options{Conns: 2}

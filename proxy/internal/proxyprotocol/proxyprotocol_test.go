@@ -17,7 +17,7 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// proxyV2 is a header of version 2.
+// proxyV2 builds a PROXY protocol version 2 header.
 func proxyV2(command, family byte, body ...[]byte) string {
 	b := bytes.Join(body, nil)
 	return string(proxyproto.SIGV2) + string([]byte{command, family}) +
@@ -34,7 +34,7 @@ var (
 
 var proxyHeaderCases = []struct {
 	name, in string
-	client   string // "": the socket's own
+	client   string // expected client address; empty for the socket's peer address
 	local    string
 	bad      string // substring of the error; empty for success
 }{
@@ -122,7 +122,7 @@ func TestAppendHeader(t *testing.T) {
 				if !ok || err != nil || int(h.Version) != version {
 					t.Fatalf("version %d: %q: %+v, %v", version, b, h, err)
 				}
-				got := "unknown" // which Apache refuses in version 1
+				got := "unknown" // Apache rejects UNKNOWN in version 1
 				if src, ok := h.SourceAddr.(*net.TCPAddr); ok {
 					got = headers.AddrPort(src).String() + " " + headers.AddrPort(h.DestinationAddr).String()
 				}

@@ -16,7 +16,8 @@ var numSeeds = flag.Int("cluster.seeds", 0, "number of generated cases for share
 
 const ms = time.Millisecond
 
-// simulation is a cluster on a simulated clock, with a network that loses, repeats and reorders.
+// simulation is a cluster of rate limiters on a simulated clock. Its network loses, duplicates and
+// reorders messages.
 type simulation struct {
 	t        *testing.T
 	rand     *rand.Rand
@@ -87,7 +88,8 @@ func (s *simulation) newAgent() *simAgent {
 
 func (s *simulation) now() time.Time { return start.Add(s.at) }
 
-// run advances the clock in steps of 1 ms, and calls each in every step unless it is nil.
+// run advances the clock by d in steps of 1 ms. If the function each is not nil, it is called at
+// every step.
 func (s *simulation) run(d time.Duration, each func()) {
 	for end := s.at + d; s.at < end; s.at += ms {
 		for _, d := range s.inFlight[s.at] {
@@ -119,7 +121,8 @@ func (s *simulation) run(d time.Duration, each func()) {
 	}
 }
 
-// send sends n requests of a client to an agent at once, and returns how many it allows.
+// send simulates n simultaneous requests from a client to an agent, and returns how many the agent
+// allows.
 func (s *simulation) send(agent, client, n int) (allowed int) {
 	for range n {
 		if s.agents[agent].Take(clientNumber(client), s.now()) == 0 {
@@ -129,7 +132,8 @@ func (s *simulation) send(agent, client, n int) (allowed int) {
 	return allowed
 }
 
-// stream returns a function for run that calls f at an even rate.
+// stream returns a callback for simulation.run that calls f perStep times per step on average,
+// evenly spaced.
 func stream(perStep float64, f func()) func() {
 	due := 1 - perStep
 	return func() {
@@ -145,7 +149,8 @@ type spreadCase struct {
 	flood                  int // addresses that send one request each
 }
 
-// check lets clients spread their requests for a minute, and compares with a single limiter.
+// check simulates a minute in which clients spread their requests over all agents. It compares the
+// number of allowed requests with what a single limiter would allow.
 func (tc spreadCase) check(t *testing.T, seed uint64) {
 	s := newSimulation(t, seed, tc.interval, tc.burst)
 	single := newTable(0).NewLimiter("", tc.interval, tc.burst)
@@ -211,7 +216,8 @@ func TestSpreadingDoesNotMultiplyTheLimit(t *testing.T) {
 	}
 }
 
-// generateLimit returns a limit from 10/m to 1000/s, with the default or a small burst.
+// generateLimit returns a random rate limit between 10 per minute and 1000 per second. Its burst is
+// either the default or a small value.
 func generateLimit(seed uint64) (interval time.Duration, burst int) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	interval = []time.Duration{6000, 2000, 1000, 500, 200, 100, 20, 10, 1}[r.IntN(9)] * ms
@@ -241,7 +247,8 @@ func TestGeneratedSpreadingClients(t *testing.T) {
 	})
 }
 
-// The client uses all that a single limiter allows, in bursts and pauses, while the network fails.
+// A client that stays within the limit of a single limiter must never be refused by the cluster,
+// even if it sends in bursts and the network is unreliable.
 func TestClientWithinTheLimitIsNeverRefused(t *testing.T) {
 	forSeeds(func(seed uint64) {
 		interval, burst := generateLimit(seed)
@@ -275,7 +282,8 @@ func TestBurstOnOneAgentCountsOnTheNext(t *testing.T) {
 	}
 }
 
-// The manual's bound: agents × (burst + rate × delay) more than a single agent.
+// The cluster must respect the worst case stated in the manual: it allows at most agents × (burst +
+// rate × delay) more requests than a single agent would.
 func TestWorstCaseOvershoot(t *testing.T) {
 	const interval, burst, delay = 10 * ms, 50, 500 * ms
 	s := newSimulation(t, 1, interval, burst)
@@ -312,7 +320,7 @@ func TestPartitionLimitsEachSideAndBoundsTheDebt(t *testing.T) {
 func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
 	s := newSimulation(t, 1, 100*ms, 10)
 	s.loss = 0
-	s.send(0, 1, 10) // so that the others know the sender's clock
+	s.send(0, 1, 10) // lets the other agents learn the clock of agent 0
 	s.run(time.Second, nil)
 	var held []delivery
 	s.send(0, 0, 10)
@@ -328,7 +336,8 @@ func TestDelayedNotesAreNotChargedAsNew(t *testing.T) {
 	}
 }
 
-// A late report of a sender's previous record must not make its current record seem new again.
+// An agent can replace its record of a client. A delayed report about the old record must not cause
+// other agents to count the requests in the current record twice.
 func TestReportOfAnEarlierRecordIsIgnored(t *testing.T) {
 	s := newSimulation(t, 1, time.Hour, 20)
 	a, client := s.agents[0], AddrClient(clientNumber(0))
@@ -362,7 +371,8 @@ func TestRestartsAndUpgradesCountEachRequestOnce(t *testing.T) {
 		s.run(time.Second, nil)
 		s.send(1, 0, 1)
 		s.run(time.Second, nil)
-		// A restart loses the agent's own 5 requests, and an upgrade the first report after it.
+		// After a restart, agent 0 has forgotten its own 5 earlier requests. After an upgrade it
+		// remembers them, and only the first report that it then receives is lost.
 		want := map[bool][]int{false: {11, 6, 6}, true: {7, 6, 6}}[isUpgrade]
 		for i, a := range s.agents {
 			if got := a.Remaining(a.Peek(AddrClient(clientNumber(0)), s.now())); got != want[i] {

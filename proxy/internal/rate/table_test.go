@@ -9,7 +9,7 @@ import (
 	"backhand/proxy/internal/memory"
 )
 
-// An agent with smallMemory has a table with smallTableSlots.
+// With a memory limit of smallMemory bytes, the table of clients has smallTableSlots slots.
 const smallMemory, smallTableSlots = 8 << 20, 16384
 
 func newTable(totalMemory int64) *Table { return NewTable(&memory.NewBudget(totalMemory).Rates, start) }
@@ -54,7 +54,8 @@ func TestTableDoesNotGrowForClientsWithoutDebt(t *testing.T) {
 	}
 }
 
-// The flood's clients have much more debt than the greedy one, but are far from their own limit.
+// Two limiters share a table. A flood of new clients at the slow limiter must not evict a client
+// that has reached its limit at the fast one, although the new clients' entries expire much later.
 func TestFloodOfOneLimiterDoesNotResetAnother(t *testing.T) {
 	table := newTable(smallMemory)
 	fast, slow := table.NewLimiter("fast", time.Millisecond, 10), table.NewLimiter("slow", time.Hour, 100)

@@ -40,7 +40,8 @@ func FuzzForwarded(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		// No text from a client changes the element that a proxy appends.
+		// Whatever the client put in the header, the element that a proxy appends must parse
+		// unchanged.
 		tail, _ := ParseTail([]string{s, `for="[::1]";host="a,\"\\"`})
 		if n := len(tail); n == 0 || tail[n-1] != (Element{For: "[::1]", Host: `a,"\`}) {
 			t.Fatalf("%q and a proxy's element give %+v", s, tail)

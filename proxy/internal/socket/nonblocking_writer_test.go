@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// countedWrites is a connection without a file descriptor.
+// countedWrites wraps a connection to count its writes. The wrapper also hides the file descriptor.
 type countedWrites struct {
 	net.Conn
 	n int
@@ -58,7 +58,7 @@ func TestSendNeverBlocksOrLosesData(t *testing.T) {
 		w, theirs := wired(t, client, func(nc net.Conn) net.Conn { return nc })
 		var sent []byte
 		random := rand.NewChaCha8([32]byte{})
-		for all, size := true, 1; all; size = min(3*size, 300<<10) { // until the socket is full: nobody reads yet
+		for all, size := true, 1; all; size = min(3*size, 300<<10) { // writes until the socket buffer is full, since the peer is not reading yet
 			p := make([]byte, size)
 			_, err := random.Read(p)
 			if err == nil {
@@ -96,7 +96,8 @@ func TestTLSRecordsAreCoalesced(t *testing.T) {
 	}
 }
 
-// gated is a connection whose next write, if a gate is set, synchronizes on it twice.
+// gated is a connection whose next Write can be paused. If gate is set, Write receives from it
+// twice: once to signal that it has started, and once to wait for permission to continue.
 type gated struct {
 	net.Conn
 	gate chan struct{}
@@ -111,8 +112,8 @@ func (g *gated) Write(p []byte) (int, error) {
 	return g.Conn.Write(p)
 }
 
-// A client can trigger TLS replies and not read them. Send must not block then, because its caller
-// may have other clients to serve.
+// Send must not block if a client triggers TLS-level replies and does not read them. The caller of
+// Send may have other clients to serve.
 func TestSendDoesNotBlockOnTLSReplies(t *testing.T) {
 	var g gated
 	w, theirs := wired(t, &tls.Config{}, func(nc net.Conn) net.Conn { g.Conn = nc; return &g })

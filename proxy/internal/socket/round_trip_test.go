@@ -40,8 +40,8 @@ func arrives(t *testing.T, s *Stream) {
 	_ = s.nc.SetReadDeadline(time.Time{})
 }
 
-// Nothing is sent on a reused connection that the peer has closed or has sent unsolicited data on,
-// which would be mistaken for the response.
+// RoundTrip must not send a request on a reused connection if the peer has closed it or has sent
+// unsolicited data. Such data would be mistaken for the response.
 func TestRoundTripOnReusedConn(t *testing.T) {
 	const request = "request"
 	silent := func(net.Conn) {}

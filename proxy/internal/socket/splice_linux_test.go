@@ -48,7 +48,8 @@ func TestSpliceToDiscardsPipeAfterWriteError(t *testing.T) {
 	}
 }
 
-// After a pause of the sender, the rest of the body is read normally, so no byte may be lost.
+// If SpliceTo times out while the sender pauses, no byte may be lost, because the proxy reads the
+// rest of the body without splicing.
 func TestSpliceToReadTimeoutLosesNothing(t *testing.T) {
 	from, sender := pair(t)
 	to, receiver := pair(t)

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Closing a socket with unread input resets it and drops unsent data.
+// The peer must receive a delayed write even if the socket is closed with unread input. Such a
+// close resets the connection and drops any unsent data.
 func TestHeldWriteSurvivesCloseWithUnreadInput(t *testing.T) {
 	s, peer := pair(t)
 	if _, err := io.WriteString(peer, "\r\n"); err != nil {
@@ -55,7 +56,8 @@ func TestReadIntoKeepsNoReference(t *testing.T) {
 	}
 }
 
-// The pieces are larger than the socket's buffers, so the first system call sends only a part.
+// Write must send several buffers completely and in order. They are larger than the socket buffer,
+// so the first system call sends only a part.
 func TestWriteSendsPiecesInOrder(t *testing.T) {
 	s, peer := pair(t)
 	pieces := [][]byte{nil, bytes.Repeat([]byte("0123456"), 1<<20), []byte("end")}

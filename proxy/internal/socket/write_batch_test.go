@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// heldBatch starts a batch that is not sent automatically. take waits until n requests have joined
-// it.
+// heldBatch starts a write batch that is not sent automatically. The returned function waits until
+// n requests have joined the batch, and returns it.
 func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	b := &writeBatch{n: 1}
 	b.entries[0], b.pollFDs[0].Fd = batchEntry{new(Stream), 1}, -1
@@ -37,7 +37,8 @@ func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	}
 }
 
-// ask does a round trip like an exchange, which keeps reading after an early deadline.
+// ask sends a request and returns the response. Like the proxy, it keeps reading if RoundTrip times
+// out early.
 func ask(s *Stream, request string) (string, error) {
 	_ = s.nc.SetReadDeadline(time.Now().Add(time.Minute))
 	err := s.RoundTrip(BufferOf([]byte(request)), true, time.Minute)
@@ -151,7 +152,8 @@ func TestMoreRequestsThanBatchSize(t *testing.T) {
 	askers.Wait()
 }
 
-// A request that finds no company turns batching off, but only for a bounded number of requests.
+// If a request is alone in its batch, batching is suspended. It must resume after a fixed number of
+// requests.
 func TestLightLoadSuspendsBatching(t *testing.T) {
 	near, far := pair(t)
 	go func() { _, _ = io.Copy(struct{ io.Writer }{far}, struct{ io.Reader }{far}) }()

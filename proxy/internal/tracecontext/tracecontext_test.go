@@ -9,7 +9,8 @@ import (
 
 const ids = "-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-"
 
-// parseCases maps a value to the value that is passed on, or to "" if it is invalid.
+// parseCases maps a traceparent header to the value that is forwarded, or to "" if the header is
+// invalid.
 var parseCases = map[string]string{
 	"00" + ids + "01":       "00" + ids + "01",
 	"00" + ids + "00":       "00" + ids + "00",

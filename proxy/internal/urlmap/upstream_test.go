@@ -9,8 +9,8 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// A redirect is rewritten only if it points to the member's own address, and then to the origin
-// that the client used.
+// A redirect is rewritten only if it points to the member's own address. It then points to the
+// scheme and host that the client used.
 func TestUpstreamURLsMapToPublicOrigin(t *testing.T) {
 	const loopback = "http://127.0.0.1:8080"
 	for _, tc := range []struct {

@@ -227,8 +227,8 @@ func TestMappingCookies(t *testing.T) {
 	}
 }
 
-// For a member with a base path, a URL is mapped only if it is below that path or below the path of
-// the member that it names.
+// If a member's URL has a base path, a URL in its response is mapped only if it lies under that
+// base path. A URL that names another member may lie under that member's base path instead.
 func TestMappingOfAMembersPath(t *testing.T) {
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "reports", Name: "app01", URL: mustURL("http://app01.intern:8080/v1")},
@@ -324,7 +324,8 @@ func FuzzMapURL(f *testing.F) {
 	})
 }
 
-// Only the URL of a Refresh header changes, within the rules of FuzzMapURL.
+// FuzzMapRefresh checks that only the URL in a Refresh header changes, and that the new URL has the
+// properties that FuzzMapURL checks.
 func FuzzMapRefresh(f *testing.F) {
 	f.Add("5; url=/app/x")
 	all := mappings()

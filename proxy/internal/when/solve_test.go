@@ -33,7 +33,8 @@ func TestSolveVerdicts(t *testing.T) {
 	}
 }
 
-// A request that is known to exist must never be called impossible.
+// If some request satisfies a set of conditions, the solver must not report that they are
+// impossible to satisfy.
 func TestSolveFindsARequestIfThereIsOne(t *testing.T) {
 	sources := slices.Sorted(maps.Keys(conditions))
 	rapid.Check(t, func(t *rapid.T) {

@@ -95,7 +95,8 @@ t = 19
 	}
 }
 
-// The TOML library's time and memory are quadratic in the depth: 240 KB of "{a=" took 24 GB.
+// Deeply nested TOML must be rejected, because the TOML library needs time and memory quadratic in
+// the depth: 240 KB of "{a=" took 24 GB.
 func TestDepthIsBounded(t *testing.T) {
 	for _, row := range []struct {
 		name, text string

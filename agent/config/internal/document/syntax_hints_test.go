@@ -83,7 +83,8 @@ func TestInsignificantCharactersAreIgnored(t *testing.T) {
 	}
 }
 
-// The repair does not change the meaning of valid TOML, and invalid TOML always gives an error.
+// FuzzSyntaxRepair checks that normalizeSource does not change the meaning of valid TOML, and that
+// text which is still invalid afterwards is reported as an error.
 func FuzzSyntaxRepair(f *testing.F) {
 	for _, row := range slipRows {
 		f.Add(row.text)

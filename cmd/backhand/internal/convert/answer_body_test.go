@@ -65,7 +65,8 @@ func TestStrictSNIAndHTTP3(t *testing.T) {
 	})
 }
 
-// ownResponseSources are configurations in which {dir} has cert.pem, 404.html and 404.http.
+// ownResponseSources holds configurations in which the server sends responses of its own. {dir}
+// stands for a directory with the files cert.pem, 404.html and 404.http.
 var ownResponseSources = map[string]string{
 	"nginx": `daemon off; pid nginx.pid; user root; events {}
 http {
@@ -115,7 +116,8 @@ Redirect 410 /good
 `,
 }
 
-// Each program runs on host 1, and the agent runs the converted configuration on host 2.
+// The agent must send the same fixed responses and error pages as the server whose configuration
+// was converted. That server runs on host 1, and the agent on host 2.
 func TestOwnResponsesMatchOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	agent, l := agenttest.BuildAgent(t), lab.New(t, 3)
@@ -181,7 +183,8 @@ func TestOwnResponsesMatchOriginalServers(t *testing.T) {
 	}
 }
 
-// writeOwnResponseFiles returns a directory that Apache's user can read.
+// writeOwnResponseFiles writes the files that ownResponseSources needs, and returns their
+// directory, which Apache's user can read.
 func writeOwnResponseFiles(t *testing.T) string {
 	s := httptest.NewTLSServer(nil) // it has a certificate for example.com
 	s.Close()
@@ -202,7 +205,8 @@ func writeOwnResponseFiles(t *testing.T) string {
 	return dir
 }
 
-// describeResponse returns the status and body and, except for an error page, the headers.
+// describeResponse requests the target and returns the response's status and body. It includes the
+// headers unless the response is an error page.
 func describeResponse(client *http.Client, address, target string) string {
 	res, err := client.Get("http://" + address + target)
 	if err != nil {

@@ -12,8 +12,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// captureSources convert without a difference, except for their error pages. The requests are "HOST
-// TARGET", with an optional user agent. /DIR has the pages, and nothing listens on port 9009.
+// captureSources holds configurations that must behave the same after conversion, except for their
+// error pages. Each request has the form "HOST TARGET", with an optional user agent. /DIR stands
+// for the directory with the error pages, and nothing listens on port 9009.
 var captureSources = map[string]struct{ text, requests string }{
 	"nginx": {
 		`daemon off; pid nginx.pid; events {} http { access_log off; absolute_redirect off;

@@ -20,7 +20,7 @@ func newGenerator(seed uint64) generator {
 
 func (g generator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
 
-// maybe returns text once in n calls.
+// maybe returns text with a probability of 1/n, and "" otherwise.
 func (g generator) maybe(n int, text string) string {
 	if g.IntN(n) > 0 {
 		return ""
@@ -28,7 +28,7 @@ func (g generator) maybe(n int, text string) string {
 	return text
 }
 
-// rare returns one of the choices now and then, but only in an exotic configuration.
+// rare occasionally returns one of the choices if g.exotic is set. Otherwise it returns "".
 func (g generator) rare(choices ...string) string {
 	if !g.exotic {
 		return ""
@@ -57,7 +57,7 @@ func (g generator) pattern() string {
 	return g.pick(`\.php$`, `^/a/`, `/b`, `^/a/b/.*\.php$`, `/\.git`, `^/(a|b)/?$`, `/c/`, `^/b/a`)
 }
 
-// ports returns the ports of a site. The first site has both.
+// ports returns the ports on which a site listens: 80, 81 or both. Site 0 always has both.
 func (g generator) ports(site int) []string {
 	if site == 0 {
 		return []string{"80", "81"}
@@ -65,7 +65,7 @@ func (g generator) ports(site int) []string {
 	return strings.Fields(g.pick("80", "81", "80 81"))
 }
 
-// replacement returns a path that replaces prefix.
+// replacement returns a random path to which a rewrite rule can map the given prefix.
 func (g generator) replacement(prefix string) string {
 	to := g.pick("/v", "/v/w", "/a")
 	if g.exotic && g.IntN(4) == 0 {

@@ -69,7 +69,8 @@ func frontend(text string) string {
 }
 func passed(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text }
 
-// In want, "..." matches anything.
+// meanings lists source configurations and the text expected from converting each. In want, "..."
+// matches any text.
 var meanings = []struct{ what, text, want string }{
 	{"wiki markup is ignored", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
 	{"only scripts are balanced", "MulticastStats 10.0.0.1 10.0.0.255:4445\nAcceptStats 10.0.0.0/24\n<Files .php|.asp>\nBackhandFromSO a.so byHostname www\n</Files>", `[[serve]]...(\.php|\.asp)(/|$)...["byHostname www"]...["off"]`},

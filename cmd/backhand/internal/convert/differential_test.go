@@ -39,9 +39,10 @@ func programCommand(program, dir string) []string {
 	return append(command, "-f")
 }
 
-// Each program runs generated configurations on host 1, and the agent runs their conversions on
-// host 4. Every request must get the same status, backend and path from both, unless convert
-// reported a reason for the difference. No remark excuses serving a request that was denied.
+// The test generates random configurations, and runs each in the original server on host 1 and,
+// converted, in the agent on host 4. Every request must get the same status, backend and path from
+// both, unless the converter reported the difference. The agent must never serve a request that the
+// original server denies.
 func TestGeneratedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	agent, l := agenttest.BuildAgent(t), lab.New(t, 4)
@@ -69,7 +70,9 @@ func TestGeneratedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	}
 }
 
-// compareWithProgram reports whether the configuration converts without any closure or difference.
+// compareWithProgram converts a configuration, and compares the agent's responses with those of the
+// original server. It reports whether the conversion was exact, with no blocked routes and no
+// reported differences.
 func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g generator) bool {
 	dir := t.TempDir()
 	result, err := Convert(dir+"/source", []byte(text), Options{Format: program})
@@ -121,7 +124,7 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 		request, port := g.request(), g.pick("", ":81")
 		want := ask(clients[i%2], "10.58.4.1"+port, request)
 		got := ask(clients[i%2], "10.58.4.4"+port, request)
-		// nginx makes a relative redirect absolute.
+		// nginx turns a relative redirect into an absolute one. Undo that for the comparison.
 		want = strings.Replace(want, " http://"+strings.Fields(request)[1]+port+"/", " /", 1)
 		if got != want && !slices.ContainsFunc(reported, func(r Remark) bool { return explains(r, want, got) }) {
 			t.Errorf("host %d%s, %s: got %q, and %s answers %q", 2+i%2, port, request, got, program, want)
@@ -131,7 +134,8 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	return exact
 }
 
-// explains reports whether a remark accounts for the agent's answering got instead of want.
+// explains reports whether the converter's remark explains why the agent's response (got) differs
+// from the original server's (want).
 func explains(r Remark, want, got string) bool {
 	served, wasServed := strings.HasPrefix(got, "200 900"), strings.HasPrefix(want, "200 900")
 	about := func(words ...string) bool {
@@ -155,6 +159,6 @@ func explains(r Remark, want, got string) bool {
 	case about("use_backend", "location ~"): // the request goes elsewhere
 		return true
 	}
-	// A lost rule that allows requests leaves them to later rules.
+	// If a rule that allows requests was not converted, a later rule may deny them.
 	return !served && about("allow", "granted", "Allow")
 }

@@ -14,7 +14,7 @@ import (
 
 const nginxPass = "proxy_pass http://10.0.0.1;"
 
-// inAdmin returns an nginx site with the directives in the location /admin.
+// inAdmin returns an nginx configuration that has the given directives in its /admin location.
 func inAdmin(text string) string {
 	return server("location /admin { " + text + nginxPass + " } location / { " + nginxPass + " }")
 }
@@ -31,8 +31,9 @@ func tlsHost(name, text string) string {
 		passed(text) + "\n</VirtualHost>\n"
 }
 
-// closures lists configurations with the directive that must be reported first as closed ("" for
-// none), and the number of routes that must still lead to a server.
+// closures lists configurations for which the converter may have to block routes, because it cannot
+// convert an access rule. closedBy is the first directive that must be reported as the cause, or ""
+// for none. Each case also has the number of routes that must still lead to a server.
 var closures = []struct {
 	text, closedBy string
 	served         int
@@ -169,7 +170,8 @@ func TestIncludesResolveLikeOriginalServer(t *testing.T) {
 	}
 }
 
-// The configurations that Debian installs, with a typical proxy site, must stay open.
+// Converting Debian's default configurations, with a typical proxy site added, must not block any
+// route.
 func TestDebianDefaultsCloseNothing(t *testing.T) {
 	lab.Need(t, "nginx", "apache2", "haproxy")
 	for file, edit := range map[string][2]string{

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Allocations stand in for time, which a test cannot measure on a busy machine.
+// The cost of a conversion must grow linearly with the size of the source. The test counts
+// allocations, because timings are unreliable on a busy machine.
 func TestConversionAllocatesLinearly(t *testing.T) {
 	for name, parts := range map[string][3]string{
 		"nginx servers": {"http { gzip on;", "upstream u@ { server 10.0.0.1; }\n" +

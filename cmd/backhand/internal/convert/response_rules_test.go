@@ -68,8 +68,8 @@ func TestErrorPagesAndCompression(t *testing.T) {
 	})
 }
 
-// conversionCase is a source with a text that its result must have, in which ... stands for
-// anything, and a text that it must lack.
+// conversionCase is a source configuration (text) with a string that the converted configuration
+// must contain (want) and one that it must not (unwanted). In want, "..." matches any text.
 type conversionCase struct{ text, want, unwanted string }
 
 func checkConversions(t *testing.T, cases []conversionCase) {

@@ -37,7 +37,8 @@ func TestExtraCertificateNamesAreNotSites(t *testing.T) {
 }
 
 func TestCompareCertificate(t *testing.T) {
-	// serve redirects the given sites to HTTPS, and responds to other names with status.
+	// serve starts a server that redirects the given sites to HTTPS, and responds to all other host
+	// names with the given status.
 	serve := func(status int, sites ...string) Endpoint {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			code := status

@@ -33,7 +33,8 @@ func TestOrdinaryPathsAreNotAmbiguous(t *testing.T) {
 	}
 }
 
-// A path that passes must have only one interpretation.
+// FuzzFindAmbiguousPart checks that a path that is not reported as ambiguous has only one
+// interpretation.
 func FuzzFindAmbiguousPart(f *testing.F) {
 	for path := range strings.FieldsSeq(`/a /a/../b /a/..;/b /%2e%2E/a /a%2fb /a\b //a /a/. /a%20b`) {
 		f.Add(path)
@@ -52,7 +53,8 @@ func FuzzFindAmbiguousPart(f *testing.F) {
 	})
 }
 
-// The login service must find the original URL after decoding the argument once.
+// FuzzLoginRedirect checks that the login service gets the original URL back by decoding the
+// redirect's query parameter once.
 func FuzzLoginRedirect(f *testing.F) {
 	f.Add("/a%20b?c=1&rd=//other.test+;%26")
 	login, err := parseLoginURL("/start?rd={scheme}://{hostport}{uri}")
@@ -72,7 +74,8 @@ func FuzzLoginRedirect(f *testing.F) {
 	})
 }
 
-// Settings that compile cannot add a line to a request or a response.
+// FuzzCompile checks that no accepted setting can inject a header line into a request or a
+// response.
 func FuzzCompile(f *testing.F) {
 	f.Add("auth", "/verify?a", "Remote-User", "/start?rd={uri}")
 	f.Add("auth\r\nA: b", "/ HTTP/1.1\r\nA: b", "A: b", "/\r\nA: b")

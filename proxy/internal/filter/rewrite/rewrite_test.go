@@ -101,7 +101,8 @@ func TestInvalidTemplates(t *testing.T) {
 	}
 }
 
-// checkURL checks the properties that hold for every template.
+// checkURL checks the properties that every rewritten URL must have, whichever template produced
+// it.
 func checkURL(t *testing.T, u URL) *url.URL {
 	parsed, err := url.Parse(u.Origin + u.Path)
 	if err != nil || parsed.User != nil || parsed.RawQuery != "" || parsed.Fragment != "" || (parsed.Host == "") != (u.Origin == "") ||
