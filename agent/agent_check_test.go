@@ -14,7 +14,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// checked is the configuration of an agent that serves one origin and answers HAProxy's agent
+// The checked constant configures an agent that serves one origin and answers HAProxy's agent
 // checks on a separate address.
 const checked = `{head}
 [[serve]]
@@ -28,7 +28,8 @@ listen = %q
 allow = [%q]
 `
 
-// line performs an agent check over TCP as HAProxy does, including an agent-send string.
+// The line helper performs an agent check over TCP and returns the reply. Like HAProxy with its
+// agent-send option, it first sends a string of its own.
 func line(addr string) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, 5*time.Second)
 	if err != nil {
@@ -153,12 +154,12 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	silent(second)
 }
 
-// answersLater waits until the agent check's reply starts with want. It asks for the reply as of
-// two minutes from now, when the agent no longer adds "ready".
+// answersLater waits until the reply to HAProxy's agent check starts with want. It simulates a
+// check two minutes from now, because a newly started agent appends "ready" to its replies.
 func (f *fixture) answersLater(want string) {
 	f.t.Helper()
-	// Use a new client address for each check. At shutdown, the agent would wait for a client that
-	// has checked twice.
+	// Use a new client address for each check. The agent takes an address that checks twice for a
+	// polling HAProxy, and would wait for its next check before shutting down.
 	somebody := func() netip.Addr { return netip.AddrFrom16(node.NewID()) }
 	f.agentCheck.Reply(time.Now(), somebody())
 	later := time.Now().Add(2 * time.Minute)

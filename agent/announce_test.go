@@ -16,7 +16,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// beatsOf streams the beats that an agent of cluster "test" sends to a destination on this host.
+// beatsOf listens on the given destination address, and returns a channel with the beats that
+// agents of the cluster "test" send there.
 func beatsOf(t *testing.T, to string) <-chan node.Node {
 	t.Helper()
 	dst, err := gossip.ParseDestination(to)

@@ -52,7 +52,7 @@ func startHearing(t *testing.T, cluster, name, text string) *asked {
 	return &asked{f, "http://" + engine}
 }
 
-// knows waits until the agent has discovered the named node.
+// The knows helper waits until the agent has discovered the named node.
 func (a *asked) knows(name string) {
 	a.t.Helper()
 	a.eventually(func() error {
@@ -63,7 +63,8 @@ func (a *asked) knows(name string) {
 	})
 }
 
-// A statistic that a program pushes to its local agent is available to the chains of other hosts.
+// When a program pushes a statistic to its local agent, the balancing chains on other hosts must be
+// able to use that statistic.
 func TestAthenaStatisticsOfANodeReachOtherHosts(t *testing.T) {
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()

@@ -12,7 +12,7 @@ import (
 	"backhand/status"
 )
 
-// through sends a request through the agent with the given session cookie, if it is not empty. It
+// The through helper sends a request through the agent, with the session cookie if one is given. It
 // returns the name of the origin that responded and the cookie that the response set.
 func (f *fixture) through(cookie string) (server, set string) {
 	f.t.Helper()
@@ -38,7 +38,8 @@ func (f *fixture) through(cookie string) (server, set string) {
 	return server, set
 }
 
-// sessionAt returns the cookie of a session on the given origin.
+// sessionAt sends requests until one starts a session on the given origin, and returns that
+// session's cookie.
 func (f *fixture) sessionAt(origin string) string {
 	f.t.Helper()
 	for range 1000 { // one of the two origins is picked at random
@@ -50,8 +51,8 @@ func (f *fixture) sessionAt(origin string) string {
 	return ""
 }
 
-// draining starts an agent in front of two static servers with sticky sessions. It returns the
-// cookie of a session on the first server, which is in the draining state.
+// The draining helper starts an agent in front of two static servers with sticky sessions. It
+// returns the cookie of a session on the first server, which is in the draining state.
 func draining(t *testing.T) (a *asked, cookie, sorry string) {
 	t.Helper()
 	sorry = origin(t, "sorry").URL + "/off"

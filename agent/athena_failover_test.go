@@ -20,8 +20,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// model runs one of mod_athena's deployment models on lab hosts, using the unmodified files in
-// contrib/examples/athena.
+// The model type runs one of the example setups ("deployment models") from mod_athena's
+// documentation on lab hosts. It uses the files in contrib/examples/athena.
 type model struct {
 	*lab.Lab
 	t        *testing.T
@@ -53,7 +53,8 @@ func newModel(t *testing.T, hosts int, needs ...string) *model {
 	return m
 }
 
-// openDir returns a directory that the web servers' users can read and write, unlike t.TempDir.
+// openDir returns a temporary directory that Apache and nginx can read and write. They run as other
+// users, which cannot enter t.TempDir.
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "backhand-model-")
@@ -124,7 +125,7 @@ func (m *model) script(h *lab.Host, line string, env ...string) (out string, cod
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-// good runs a shell command that must succeed.
+// The good helper runs a shell command on a host, and fails the test if the command fails.
 func (m *model) good(h *lab.Host, line string, env ...string) string {
 	m.t.Helper()
 	out, code := m.script(h, line, env...)
@@ -140,13 +141,13 @@ func (m *model) ask(h *lab.Host, path string) string {
 	return m.good(h, "curl -gsS --fail-with-body '"+m.engine+path+"'")
 }
 
-// arrow precedes a command's expected output in the examples' documentation. Semicolons separate
-// the lines of that output.
+// In the documentation of the examples, the arrow string separates a command from its expected
+// output. Semicolons in that output stand for line breaks.
 const arrow = "# -> "
 
-// page runs the commands from one of the examples' documentation pages on a host. Each command must
-// succeed. If the page shows the command's output, the real output must match it within a few
-// seconds.
+// The page helper runs the commands from one of the examples' documentation pages on a host. Each
+// command must succeed. If the documentation shows a command's output, the real output must match
+// within a few seconds.
 func (m *model) page(h *lab.Host, name string) {
 	m.t.Helper()
 	_, rest, code := strings.Cut(example(m.t, name), "\n```sh\n")
@@ -177,7 +178,8 @@ type reply struct {
 	body   string
 }
 
-// fetch sends a request from a host. fields are header name and value pairs, and may include Host.
+// fetch sends a request from a host. The fields argument holds pairs of header names and values,
+// and may include Host.
 func (m *model) fetch(h *lab.Host, method, url string, fields ...string) (r reply) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), method, url, nil)

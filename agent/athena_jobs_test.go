@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// jobs runs mod_athena's deployment model 3, in which programs ask the Athena API where to run a
-// job.
+// The jobs type runs mod_athena's deployment model 3, in which programs ask the Athena API where to
+// run a job.
 type jobs struct {
 	*model
 	starter *lab.Host // where jobs are started
@@ -33,7 +33,8 @@ func TestAthenaModelThreeJobsRunOnChosenServer(t *testing.T) {
 	t.Run("the scripts send tokens", m.tokens)
 }
 
-// runnerScript returns a shell script that replaces ssh by running the command on a lab host.
+// runnerScript returns a shell script that stands in for ssh. The script runs the remote command
+// directly on a lab host.
 func (m *jobs) runnerScript() string {
 	var b strings.Builder
 	b.WriteString("host=$1; shift\ncase $host in\n")
@@ -50,7 +51,7 @@ func (m *jobs) push(i int, stats string) {
 	m.good(m.Host(1+i), "sh push.sh "+stats, fmt.Sprintf("BACKHAND_NAME=app0%d", i))
 }
 
-// chosen waits until a balance query for the farm returns the member named want.
+// The chosen helper waits until a balance query for the farm returns the member named want.
 func (m *jobs) chosen(farm, want string) {
 	m.t.Helper()
 	m.eventually(func() error {

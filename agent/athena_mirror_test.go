@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// mirrorTo returns a [[mirror]] table that targets an agent of this test.
+// mirrorTo returns a [[mirror]] table whose target is the given agent.
 func mirrorTo(a *asked) string {
 	return fmt.Sprintf("[[mirror]]\nto = %q\nevery = \"500ms\"\n", a.engine+"/athena")
 }
@@ -62,7 +62,7 @@ func TestAthenaMirrorFollowsAnEngineThatIsEnabled(t *testing.T) {
 	}
 }
 
-// logs waits until the agent has logged the text.
+// The logs helper waits until the agent's log contains the text.
 func (a *asked) logs(text string) {
 	a.t.Helper()
 	a.eventually(func() error {

@@ -16,7 +16,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// seenPHP prints the client address that PHP sees, and all request headers.
+// seenPHP is a PHP page that prints the client's address and all request headers.
 const seenPHP = `<?php
 header("Content-Type: text/plain");
 echo $_SERVER["REMOTE_ADDR"], "\n";
@@ -25,7 +25,8 @@ foreach (getallheaders() as $name => $value) {
 }
 `
 
-// lie is the spoofed address that a client sends in every header that a server might read.
+// The lie constant is a false client address. A test client sends it in every forwarding header
+// that a server might read.
 const lie = "203.0.113.66"
 
 func lies(forwarded string) []string {
@@ -35,7 +36,8 @@ func lies(forwarded string) []string {
 	}
 }
 
-// behind runs mod_athena's deployment model 2, in which the load balancer is behind another proxy.
+// The behind type runs mod_athena's deployment model 2, in which the load balancer is behind
+// another proxy.
 type behind struct {
 	*model
 	balancer, outer, visitor *lab.Host
@@ -101,7 +103,7 @@ func (m *behind) startHAProxy(t *testing.T) {
 	m.answers(t)
 }
 
-// answers waits until the outer proxy responds.
+// The answers helper waits until the proxy in front of the load balancer responds.
 func (m *behind) answers(t *testing.T) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {
@@ -113,8 +115,8 @@ func (m *behind) answers(t *testing.T) {
 	})
 }
 
-// honest checks that the PHP page sees the true client address, whether or not the client sends
-// spoofed headers.
+// The honest helper checks that the PHP page sees the true client address, whether or not the
+// client sends spoofed headers.
 func (m *behind) honest(t *testing.T, url string) {
 	t.Helper()
 	client := m.visitor.Addr.String()
@@ -144,8 +146,8 @@ func (m *behind) honest(t *testing.T, url string) {
 	}
 }
 
-// refused connects to the PROXY protocol listener and sends the given prefix followed by a request.
-// It checks that the request is not served.
+// The refused helper sends the given prefix and then a request to the PROXY protocol listener. It
+// checks that the request is not served.
 func (m *behind) refused(t *testing.T, before string) {
 	t.Helper()
 	conn, err := m.visitor.Dial(t.Context(), "tcp", "10.58.4.1:81")

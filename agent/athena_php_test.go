@@ -16,8 +16,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// reports runs mod_athena's deployment model 1: Apache servers with PHP that accept orders for
-// reports, and an archive server.
+// The reports type runs mod_athena's deployment model 1: Apache servers with a PHP application that
+// queues requests for reports, and an archive server.
 type reports struct {
 	*model
 	balancer, app01, app02, archive, visitor *lab.Host
@@ -39,9 +39,9 @@ func TestAthenaModelOneProxyFollowsWhatPHPPagesPush(t *testing.T) {
 	t.Run("external clients cannot reach the API, and read-only clients cannot update", m.outside)
 	t.Run("off falls back to another farm, down to an absolute URL", m.forwards)
 	t.Run("the documented commands", func(t *testing.T) {
-		// Set the queue lengths again on each attempt. The PHP pages push them in the background,
-		// so an old value can overwrite a newer one. A server that wrongly looks busy would then
-		// get no requests and never correct the value.
+		// Set the servers' queue lengths again on each attempt. The PHP pages push their queue
+		// length in the background, so an old value can overwrite a newer one. A server that
+		// wrongly looks busy would then get no requests, and so would never push the correct value.
 		m.eventually(func() error {
 			m.order(m.app01, "app01", 0)
 			m.order(m.app02, "app02", 3)
@@ -81,8 +81,8 @@ func (m *reports) startApp(h *lab.Host, name string) {
 
 func (m *reports) spool(name string) string { return filepath.Join(m.dir, "spool-"+name) }
 
-// order puts n orders in a server's spool directory, and requests a page that pushes this number to
-// the agent.
+// The order helper queues n report jobs in a server's spool directory. It then requests a PHP page,
+// which pushes the new queue length to the agent.
 func (m *reports) order(h *lab.Host, name string, n int) {
 	m.t.Helper()
 	before, err := filepath.Glob(filepath.Join(m.spool(name), "*"))
@@ -103,14 +103,15 @@ func (m *reports) order(h *lab.Host, name string, n int) {
 	}
 }
 
-// who requests the page through the load balancer and returns the server that responded.
+// The who helper sends a request through the load balancer and returns the name of the server that
+// responded.
 func (m *reports) who() string {
 	m.t.Helper()
 	name, _, _ := strings.Cut(m.fetch(m.visitor, http.MethodGet, "http://10.58.4.1/reports/").body, ":")
 	return name
 }
 
-// always waits until the same server responds ten times in a row.
+// The always helper waits until the server named want responds ten times in a row.
 func (m *reports) always(want string) {
 	m.t.Helper()
 	m.eventually(func() error {

@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// asked is an agent that serves the Athena API.
+// The asked type is a test agent that serves the Athena API.
 type asked struct {
 	*fixture
 	engine string // base URL of the API's listener
@@ -53,8 +53,8 @@ func (a *asked) ask(path string) (int, string) {
 	return status, body
 }
 
-// good requests a path from the Athena API and returns the body. The test fails unless the status
-// is 200.
+// The good helper requests a path from the Athena API and returns the body. The test fails unless
+// the status is 200.
 func (a *asked) good(path string) string {
 	a.t.Helper()
 	status, body := a.ask(path)
@@ -64,7 +64,7 @@ func (a *asked) good(path string) string {
 	return body
 }
 
-// says waits until the API returns the wanted response.
+// The says helper waits until the Athena API responds to the path with the body want.
 func (a *asked) says(path, want string) {
 	a.t.Helper()
 	a.eventually(func() error {
@@ -75,7 +75,8 @@ func (a *asked) says(path, want string) {
 	})
 }
 
-// whileTelling sends an update repeatedly until a request for path returns want.
+// whileTelling repeatedly sends the update to the Athena API, until the API responds to the path
+// with the body want.
 func (a *asked) whileTelling(update, path, want string) {
 	a.t.Helper()
 	a.eventually(func() error {
@@ -87,8 +88,8 @@ func (a *asked) whileTelling(update, path, want string) {
 	})
 }
 
-// physes returns a [[farm]] table with a static server for each name. The servers are not running.
-// The parameter more holds additional settings for the farm.
+// The physes helper returns a [[farm]] table with a static server for each name. The servers are
+// not running. The more argument holds additional settings for the farm.
 func physes(farm, more string, names ...string) string {
 	var list []string
 	for _, n := range names {
@@ -97,11 +98,12 @@ func physes(farm, more string, names ...string) string {
 	return fmt.Sprintf("[[farm]]\nname = %q\n%s\nmember = [ %s ]\n", farm, more, strings.Join(list, ", "))
 }
 
-// standing is a format argument for status queries. It prints a static server's name and its three
-// states, as in "app01 on up in".
+// The standing constant is an output format for status queries. It prints a static server's name
+// and its three states (on/off, up/down and in/out), as in "app01 on up in".
 const standing = `f="%h %o %u %i\n"`
 
-// phys returns the path of a status query for static servers, with its arguments escaped.
+// The phys helper returns the URL path of an Athena status query for static servers, with the given
+// arguments escaped.
 func phys(args string) string { return "/athena/status/phys?E" + url.PathEscape(args) }
 
 // farmsSay returns the path of a status query for farms, with its arguments escaped.
@@ -196,7 +198,8 @@ func TestAthena10InAndOutFollowUpdatesAndNothingElseDoes(t *testing.T) {
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5;h=app02,load1=0.5", all, "app01 on up in\napp02 off down in\n")
 	a.whileTelling("/athena/update/phys?h=app01,load1=0.5", "/athena/balance?jobs", "app01\n")
 	a.says(all, "app01 on up out\napp02 off down out\n")
-	// An update without statistics also shows that the server is alive, and brings it back in.
+	// Even an update without statistics shows that the server is alive, so its state must change
+	// from "out" to "in".
 	a.whileTelling("/athena/update/phys?h=app01", phys("h=app01,"+standing), "app01 on up in\n")
 }
 

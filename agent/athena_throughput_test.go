@@ -104,7 +104,7 @@ http {
 	return url
 }
 
-// finished matches the line in which h2load reports the requests per second.
+// The finished pattern matches the line in which h2load reports the requests per second.
 var finished = regexp.MustCompile(`finished in .*, ([0-9.]+) req/s`)
 
 // h2load sends 20,000 requests and returns the requests per second.

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// sends makes a request with a token, or without one if it is "", and returns the status.
+// The sends helper requests the path with the given token and returns the status. If the token is
+// empty, none is sent.
 func (a *asked) sends(path, token string) int {
 	a.t.Helper()
 	req, err := http.NewRequestWithContext(a.t.Context(), http.MethodGet, a.engine+path, nil)

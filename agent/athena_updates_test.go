@@ -74,7 +74,8 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 // updates sent. Updates go to the members in turn.
 func lastOf(i, sent int) int { return (sent-1-i)/updatedMembers*updatedMembers + i }
 
-// updates tracks how many updates were sent and how far the second agent lags.
+// The updates type tracks how many updates were sent to the first agent, and how far the second
+// agent lags behind.
 type updates struct {
 	mu     sync.Mutex
 	sent   int // the last accepted update
@@ -148,7 +149,8 @@ func (u *updates) watch(t *testing.T, one, two *asked, done <-chan struct{}) {
 	}
 }
 
-// figures returns the value that an agent has for each member, omitting members without one.
+// The figures helper returns the agent's current value of the pushed statistic for each member. It
+// omits members that have no value.
 func figures(t *testing.T, a *asked) map[string]int {
 	status, body, err := get(a.engine + phys(`f="%h %{jobs}\n"`))
 	if err != nil || status != http.StatusOK {

@@ -41,8 +41,9 @@ func (f *fixture) withBans(obey, trusted string) {
 	}
 }
 
-// checkBanned returns an error unless each agent bans the client address, or admits it if want is
-// false. The requests appear to come through a trusted proxy.
+// checkBanned returns an error unless each agent bans the client address (if want is true) or
+// admits it (if want is false). It sends its requests as a trusted proxy would, on behalf of that
+// address.
 func checkBanned(client string, want bool, agents ...*fixture) error {
 	for _, f := range agents {
 		req, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.url, nil)

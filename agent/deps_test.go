@@ -20,10 +20,10 @@ import (
 
 const module = "backhand"
 
-// arrows maps each package of this module to the packages of this module that its non-test files
-// may import. TestAllowedImports fails for a package that is not listed. The rules are that
-// balancing decisions never touch a socket, that proxy and gossip are independent, and that only
-// the command line imports the agent.
+// The arrows table lists, for each package of this module, the other packages of this module that
+// its non-test files may import. TestAllowedImports fails for a package that is not listed. The
+// table enforces three rules: balancing decisions never touch a socket, proxy and gossip are
+// independent, and only the command line imports the agent.
 var arrows = map[string]string{
 	"gossip/node":       "",
 	"gossip/wire":       "gossip/node",
@@ -135,8 +135,8 @@ const filterImports = "proxy/h1 proxy/internal/compression proxy/internal/errorp
 	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
 	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when proxy/internal/waitqueue gossip/node"
 
-// tableName returns the key under which a package appears in arrows or testArrows. All filter
-// packages share one key.
+// tableName returns the key under which a package appears in the tables of allowed imports. All
+// filter packages share one key.
 func tableName(pkg string) string {
 	if strings.HasPrefix(pkg, "proxy/internal/filter/") {
 		return "proxy/internal/filter/*"
@@ -156,13 +156,13 @@ var testArrows = map[string]string{
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 
-// listed is the output of go list for a package.
+// The listed type holds the output of "go list" for one package.
 type listed struct {
 	ImportPath, Name, Doc, Dir string
 	Imports, GoFiles           []string
 }
 
-// short returns the package's path within the module.
+// The short method returns the package's import path without the module prefix.
 func (p listed) short() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
 // packages returns all packages of the module that have non-test files.
@@ -200,7 +200,8 @@ func TestAllowedImports(t *testing.T) {
 	}
 }
 
-// wrongArrows returns a message for each package of this module that p imports but may not.
+// wrongArrows returns an error message for each forbidden import of another package of this module
+// by p.
 func wrongArrows(p listed) (complaints []string) {
 	row, isProgram := arrows[tableName(p.short())]
 	testRow, isTest := testArrows[p.short()]
@@ -222,11 +223,11 @@ func wrongArrows(p listed) (complaints []string) {
 	return complaints
 }
 
-// pure lists the packages that make balancing decisions.
+// The pure variable lists the packages that make balancing decisions.
 var pure = []string{"gossip/node", "candidacy", "candidacy/sim"}
 
-// barred lists external imports that are restricted to, or forbidden in, some packages, with the
-// reason.
+// The barred table lists external imports that only some packages may use, or that some packages
+// must not use. Each entry gives the reason.
 var barred = []struct {
 	what   string
 	is     func(imported string) bool

@@ -20,7 +20,7 @@ import (
 // noNames is a resolver for tests that use only IP addresses.
 var noNames = dnscache.New(nil, slog.Default())
 
-// serveAt serves a fixed word on an address.
+// serveAt starts an HTTP server on addr that responds to every request with the given word.
 func serveAt(t *testing.T, addr, word string) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, word) }))

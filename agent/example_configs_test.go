@@ -20,11 +20,14 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// wishes lists the expected behavior of each file in contrib/examples/fronts, in this form:
+// The wishes table lists requests and their expected responses for each example configuration in
+// contrib/examples/fronts. Each entry has this form:
 //
 //	METHOD URL | HEADER ... => text in the response | !text not in the response
 //
-// The members respond with their farm, the request target and the request headers, each after ">".
+// The test's web servers respond with the name of their farm, the request target and the request
+// headers. They prefix each header with ">", so ">Host: a" means that the server received "Host:
+// a".
 var wishes = map[string][]string{
 	"club": {
 		"GET http://cloud.example.org/a => 308 | Location: https://cloud.example.org:443/a",
@@ -185,7 +188,7 @@ func startExample(t *testing.T, name string) *frontExample {
 		return m[2] + ` = "` + tellingMember(t, farm)
 	})
 	change(`^to = "https://[^/]*`, func([]string) string { return `to = "` + tellingMember(t, "to") })
-	// No other test takes ports on this address.
+	// Use a random loopback IP address, so that other tests do not compete for its ports.
 	own := fmt.Sprintf("127.77.%d.%d:0", rand.N(250), 1+rand.N(250))
 	var held []net.Listener // keep them open so that no port is assigned twice
 	change(`^address = ":(\d+)"`, func(m []string) string {

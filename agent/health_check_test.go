@@ -23,7 +23,8 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// checkable starts a web server whose health check fails while the returned flag is true.
+// The checkable helper starts a web server whose health check fails while the returned flag is
+// true.
 func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
 	ill := &atomic.Bool{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -61,8 +62,8 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 		return nil
 	})
 
-	// An operator's "up" does not override a failing check, and an operator's "down" stays after
-	// the check passes again.
+	// Marking a server up through the Athena API does not override a failing health check. A server
+	// that was marked down that way stays down after its check passes again.
 	a.good("/athena/update/phys?h=app01,u=up")
 	stands("app01", "down GET /health: 500")
 	a.good("/athena/update/phys?h=app01,u=down,r=night")
@@ -132,8 +133,8 @@ to = "http://other/y"
 	f.run() // and stops
 }
 
-// If a site's only member still serves requests, a health check that hangs must not take the member
-// down. A health check that gets an error response must.
+// If a site's only member still serves requests, a health check that hangs must not mark the member
+// down. A health check that gets an error response must mark it down.
 func TestSiteWhoseCheckHangs(t *testing.T) {
 	t.Parallel()
 	var answers atomic.Bool

@@ -59,7 +59,7 @@ func newApache(t *testing.T) *apache {
 	return a
 }
 
-// beat announces a web server on loopback every 100 ms until the test ends or stop is called.
+// beat sends the text as an Apache heartbeat every 100 ms, until the test ends or stop is called.
 func (a *apache) beat(t *testing.T, text string) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -87,7 +87,8 @@ func (a *apache) beat(t *testing.T, text string) (stop func()) {
 	return stop
 }
 
-// announced waits until the agent with the given port sends the wanted heartbeat.
+// The announced helper waits until the simulated Apache receives the heartbeat want from the agent
+// f.
 func (a *apache) announced(f *fixture, want string) {
 	f.t.Helper()
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(f.url, "http://"))
@@ -176,8 +177,8 @@ when_empty = "503"
 		return nil
 	})
 
-	// A reload can turn Apache heartbeats off and on again. If a reload changes only their farm,
-	// the agent remembers the hosts that it has heard from.
+	// A reload can turn the reception of Apache heartbeats off and on again. If a reload changes
+	// only heartbeat.farm, the agent must remember the hosts that it has heard from.
 	f.reloads(t, "{head}\n")
 	if _, ok := f.rowOf(port); ok {
 		t.Error("without [heartbeat], the host is still listed")
@@ -208,7 +209,7 @@ func (f *fixture) reloads(t *testing.T, text string) {
 	}
 }
 
-// announcing configures an agent that announces its origin to Apache.
+// The announcing constant configures an agent that sends heartbeats for its origin to Apache.
 const announcing = `{head}
 [[serve]]
 farm = "web"
@@ -340,7 +341,8 @@ send = %q
 	f.answersLater("200% up")
 }
 
-// A load balancer that discovers members only by heartbeats waits for them before it serves.
+// A load balancer that discovers members only through Apache heartbeats must wait for a heartbeat
+// at startup, so that its first request succeeds.
 func TestStartupWaitsForApacheHeartbeats(t *testing.T) {
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")

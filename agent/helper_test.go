@@ -97,7 +97,7 @@ func (f *fixture) run() {
 	})
 }
 
-// ended waits for the agent to exit. It can be called more than once.
+// The ended helper waits for the agent to exit. It can be called more than once.
 func (f *fixture) ended() error {
 	select {
 	case err := <-f.done:
@@ -136,7 +136,7 @@ func get(url string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// logged returns the agent's log so far.
+// The logged helper returns the agent's log so far.
 func (f *fixture) logged() string { return f.log.String() }
 
 // freePort returns a loopback address whose port is currently free.

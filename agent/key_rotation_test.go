@@ -116,8 +116,9 @@ func (c *keyCluster) watch(ctx context.Context) {
 	}
 }
 
-// patience is how long a node may be silent before the test fails. It is longer than any delay of a
-// beat on a busy machine, and much shorter than the hour for which a silent node stays listed.
+// The patience constant is how long a node may be silent before the test fails. It is longer than
+// any delay of a beat on a busy machine, and much shorter than the hour for which a silent node
+// stays listed.
 const patience = 8 * time.Second
 
 func (c *keyCluster) together() error {
@@ -166,7 +167,8 @@ func (c *keyCluster) eventually(holds func() error) {
 	lab.Eventually(c.t, 15*time.Second, holds)
 }
 
-// mode sets one agent's key mode, or removes its keys if mode is "", and reloads it.
+// The mode helper sets the encryption mode of agent i and reloads the agent. An empty mode removes
+// the agent's keys.
 func (c *keyCluster) mode(i int, mode string) {
 	c.t.Helper()
 	c.write(i, mode)
@@ -175,7 +177,8 @@ func (c *keyCluster) mode(i int, mode string) {
 	}
 }
 
-// keys replaces one agent's key file. The agent must notice this without a reload.
+// The keys helper replaces the key file of agent i. The agent must notice the change without a
+// reload.
 func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	c.t.Helper()
 	replaceFile(c.t, c.keyFile(i), keyText(keys...))
@@ -187,8 +190,8 @@ func (c *keyCluster) keys(i int, keys ...wire.Key) {
 	})
 }
 
-// says waits until the given agents report want as the summary of their keys, and until more
-// requests have been served.
+// The says helper waits until the status pages of the given agents show want as the summary of the
+// cluster's keys. It then waits until more requests have been served.
 func (c *keyCluster) says(want string, agents ...int) {
 	c.t.Helper()
 	c.eventually(func() error {
@@ -215,7 +218,8 @@ func (c *keyCluster) says(want string, agents ...int) {
 	}
 }
 
-// page returns all of one agent's output: the status page, its JSON, the metrics and the log.
+// The page helper returns all output of agent i: the status page as HTML and JSON, the metrics and
+// the log.
 func (c *keyCluster) page(i int) string {
 	c.t.Helper()
 	text := c.agents[i].logged()
@@ -338,7 +342,7 @@ func (c *keyCluster) rollOut(one wire.Key) {
 	})
 }
 
-// rotate replaces key one with key two on all agents.
+// rotate replaces the first given key with the second on all agents.
 func (c *keyCluster) rotate(one, two wire.Key) {
 	all := []int{0, 1, 2}
 	c.step("the second key is added", func() {

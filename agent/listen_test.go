@@ -22,7 +22,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// serving returns the configuration of an agent that serves its origin, followed by more settings.
+// The serving helper returns the configuration of an agent that serves the origin o, with the given
+// settings appended.
 func serving(o *httptest.Server, more string) string {
 	return "{head}\n" + more + "\n[[serve]]\nfarm = \"web\"\norigin = \"" + o.URL + "\"\n"
 }
@@ -49,7 +50,7 @@ func talk(t *testing.T, conn net.Conn, text string) (*http.Response, string, err
 	return res, string(body), err
 }
 
-// asking returns the text of a GET request with the given header lines.
+// The asking helper returns the text of a GET request with the given header lines.
 func asking(fields ...string) string {
 	return "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
 }
@@ -64,7 +65,8 @@ func dial(t *testing.T, network, addr string) net.Conn {
 	return conn
 }
 
-// secured returns a [[listen]] table with the named certificate files.
+// The secured helper returns a [[listen]] table for a TLS listener with the named certificate
+// files.
 func secured(addr, dir string, names ...string) string {
 	text := fmt.Sprintf("[[listen]]\naddress = %q\ncertificates = [\n", addr)
 	for _, n := range names {

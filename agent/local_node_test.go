@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// described is a configuration that describes the local node. The %s stands for additional [node]
-// settings.
+// The described constant is a configuration with settings for the local node. The %s stands for
+// additional [node] settings.
 const described = `cluster = "test"
 [node]
 name = "www1"
@@ -115,8 +115,8 @@ func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 	f.run() // and stops
 }
 
-// If the CPU speed was measured while the host was busy, the agent measures it once more. It keeps
-// a measurement that was accurate.
+// If the agent measured the CPU speed while the host was busy, it must repeat the measurement once.
+// It must not repeat an accurate measurement.
 func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {

@@ -102,9 +102,9 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 	}
 }
 
-// In a large cluster, an agent tracks nodes in detail only for the farms in its focus, and cannot
-// choose members of other farms. The focus must therefore include every farm that a request can
-// reach, including fallbacks.
+// In a large cluster, an agent tracks only the nodes of some farms in detail. These farms are
+// called its focus, and it cannot choose members of other farms. The focus must therefore include
+// every farm that a request can reach, including fallbacks.
 func TestFocusCoversAllSelectableFarms(t *testing.T) {
 	now := time.Now()
 	subset, all := chainOf(t, "auto"), chainOf(t, "byStat stat.jobs")

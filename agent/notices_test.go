@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A failed reload stays on the status page while the running configuration differs from the file.
+// A failed reload must be reported on the status page and in the metrics until a later reload
+// succeeds.
 func TestFailedReloadFinding(t *testing.T) {
 	t.Parallel()
 	f := start(t, "{head}clients = false", Options{})

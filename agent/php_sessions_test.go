@@ -17,8 +17,9 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// whoPage stores its session in a local file, as PHP does by default. It prints the host, the
-// visitor, the number of visits and what PHP knows about the client.
+// whoPage is a PHP page that stores its session in a local file, as PHP does by default. It prints
+// the server's name, the logged-in user, the number of requests in the session, whether HTTPS is
+// on, and the client's address.
 const whoPage = `<?php session_start();
 if (isset($_GET['user'])) $_SESSION['user'] = $_GET['user'];
 $_SESSION['n'] = ($_SESSION['n'] ?? 0) + 1;
@@ -40,8 +41,9 @@ func block(t *testing.T, page, language string) string {
 }
 
 // PHP sessions that are stored in local files must survive load balancing. Two hosts each run an
-// agent, Apache and PHP as the manual describes. Visitors log in and return through either host,
-// over HTTP and HTTPS. The test also covers the older chain that uses PHP's own cookie.
+// agent, Apache and PHP as the manual describes. Clients log in and then send requests through
+// either host, over HTTP and HTTPS. The test also covers the older chain that uses PHP's own
+// cookie.
 func TestPHPSessionsInFiles(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "apache2", "php")
 	program := agenttest.BuildAgent(t)

@@ -112,9 +112,9 @@ func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 	f.eventually(func() error { return f.readiness.checkReady(t.Context()) })
 }
 
-// A new load balancer must become ready although the member does not list it as a peer, because the
-// member answers its beats. When it is stopped, it must report that it is not ready, but keep
-// serving for shutdown_delay.
+// A new load balancer must become ready even if the member does not list it as a peer, because the
+// member replies to the load balancer's beats. When the load balancer is stopped, it must report
+// that it is not ready, but keep serving for shutdown_delay.
 func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
 	t.Parallel()
 	gossip := func(listen, peer string) string {

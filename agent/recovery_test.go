@@ -29,8 +29,8 @@ import (
 	"backhand/proxy"
 )
 
-// The agent must recreate its Unix sockets if they are deleted, as cleaners of temporary files do
-// even with sockets that are in use.
+// The agent must recreate its Unix sockets if they are deleted. Programs that clean up temporary
+// files may delete sockets that are still in use.
 func TestRemovedSocketsAreRecreated(t *testing.T) {
 	t.Parallel()
 	o := origin(t, "o1")

@@ -14,7 +14,8 @@ import (
 	"weak"
 )
 
-// After a reload, open connections retain neither the old configuration nor its other routes.
+// After a reload, an open connection must not keep the old configuration in memory, nor the old
+// routes that the connection does not use.
 func TestOpenConnectionsReleaseOldConfiguration(t *testing.T) {
 	t.Parallel()
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -19,7 +19,8 @@ func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
 		fmt.Sprintf(file, "one", origin(t, "o1").URL, "one"), fmt.Sprintf(file, "two", origin(t, "o2").URL, "two"),
 	}
 	f := start(t, files[0], Options{})
-	// A request with a slow body still goes to the farm that its route had when it arrived.
+	// A request whose body is still being sent during a reload must go to the farm that the old
+	// route named.
 	body, w := io.Pipe()
 	late := make(chan string)
 	go func() {

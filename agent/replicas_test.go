@@ -213,7 +213,8 @@ func (f *followedFarm) LookupSRV(context.Context, string, string, string) (strin
 	return "", f.services, f.err
 }
 
-// respond sets the name server's response, and waits until the checker has seen it.
+// respond makes the name server return err, or the address 127.0.0.N for each N in lastBytes. It
+// waits until the health checker has seen the change.
 func (f *followedFarm) respond(err error, lastBytes ...byte) {
 	f.mu.Lock()
 	f.err, f.addrs, f.services = err, nil, nil
@@ -469,7 +470,8 @@ func TestReplicasSurviveDNSFailureAndUpgrade(t *testing.T) {
 	}
 }
 
-// A node is one member even if the name of its origin has several addresses.
+// A node must count as one member even if the host name of its origin has several addresses. A
+// static server with the same host name becomes one member per address.
 func TestNodeAndReplicasInOneFarm(t *testing.T) {
 	agenttest.StartNameServer(t).Set("app.test", "127.0.0.1", "127.0.0.2")
 	_, port := serveReplicas(t, 2, false, func(_ string, w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "static") })

@@ -23,8 +23,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// activated holds the configuration and binary of an agent that inherits its listening socket, as
-// with systemd socket activation.
+// The activated type holds the configuration and binary of an agent that inherits its listening
+// socket, as with systemd socket activation.
 type activated struct {
 	t             *testing.T
 	program, file string
@@ -107,7 +107,7 @@ func (l *load) ask(ctx context.Context, client *http.Client, url string) error {
 	return err
 }
 
-// more waits until the given number of additional requests have been served.
+// The more helper waits until n additional requests have been served.
 func (l *load) more(t *testing.T, n int64) {
 	t.Helper()
 	want := l.served.Load() + n

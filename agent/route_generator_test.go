@@ -26,9 +26,9 @@ type routeSetting struct {
 	// applies reports whether the setting can be added to a route, given the settings chosen so
 	// far. If it is nil, the setting is always valid.
 	applies func(randomRoute) bool
-	// admit gives a client the credentials to pass this access rule on every route except the one
-	// numbered except. It is nil for settings that are not access rules, and for rate limits, which
-	// no test client exceeds.
+	// admit gives a client the credentials to pass this access rule on all routes but one, whose
+	// number is the except argument. It is nil for settings that are not access rules, and for rate
+	// limits, which no test client exceeds.
 	admit func(c *testClient, except int)
 }
 
@@ -117,7 +117,7 @@ func quoted(values ...string) []string {
 	return values
 }
 
-// has returns a function that reports whether a route has any of the given settings.
+// The has helper returns a function that reports whether a route has any of the given settings.
 func has(keys ...string) func(randomRoute) bool {
 	return func(r randomRoute) bool {
 		return slices.ContainsFunc(keys, func(key string) bool { return r[key] != "" })
@@ -132,7 +132,7 @@ func both(a, b func(randomRoute) bool) func(randomRoute) bool {
 	return func(r randomRoute) bool { return a(r) && b(r) }
 }
 
-// forwards reports whether the route's requests can reach a farm.
+// The forwards helper reports whether the route's requests can reach a farm.
 func forwards(r randomRoute) bool {
 	return r["redirect"] == "'https'" || r["redirect"]+r["answer"] == ""
 }
@@ -194,8 +194,8 @@ func (c randomConfig) withoutAccessRules() randomConfig {
 	return c
 }
 
-// format returns the configuration file, with the placeholders of routeTester.load. Route number n
-// is in line n+1.
+// format returns the text of the configuration file, with placeholders that routeTester.load fills
+// in. Route number n is on line n+1.
 func (c randomConfig) format() string {
 	text := "route = [\n"
 	for _, r := range c.routes {

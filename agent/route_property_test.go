@@ -294,8 +294,8 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 	return r
 }
 
-// question converts a test request to the input for explain. Explain assumes that the client has
-// all credentials.
+// The question helper converts a test request to the input of the explain command. That command
+// assumes that the client has all credentials.
 func (rt *routeTester) question(q testRequest) Question {
 	return Question{
 		Method: q.method, Scheme: q.scheme, Host: q.host + ":" + rt.ports[q.scheme], Target: q.target,
@@ -508,17 +508,18 @@ func (c randomConfig) protectingRules(o observation) []accessRule {
 	return rules
 }
 
-// refuses reports whether the route blocks requests with a fixed 4xx response. An unconditional
-// response for "/" does not count, because it is only a default.
+// The refuses helper reports whether the route blocks requests with a fixed 4xx response. An
+// unconditional response for "/" does not count, because it is only a default.
 func (r randomRoute) refuses() bool {
 	return strings.HasPrefix(r["answer"], "4") && (r.path() != "/" || r.isConditional())
 }
 
 func (r randomRoute) isConditional() bool { return has("files", "when", "path_regex", "host_regex")(r) }
 
-// isOtherSite reports whether the refused request and the admitted one (open) belong to different
-// sites, so that the second is not a bypass. That is so if a route for all hosts served the
-// admitted request, and its host has its own route that sends the refused path elsewhere.
+// isOtherSite reports whether a refused request and an admitted request (open) belong to different
+// sites, in which case the admitted one is not a bypass. Two conditions must hold. First, a route
+// without a host served the admitted request. Second, the admitted request's host has a route of
+// its own that sends the refused path to another destination.
 func (c randomConfig) isOtherSite(seen []observation, refused, open observation) bool {
 	return c.terminalRoute(open.unprotected.routes)["host"] == "" && slices.ContainsFunc(seen, func(o observation) bool {
 		return o.host == open.host && o.scheme == refused.scheme && o.target == refused.target &&

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// moved is a web server that responds with its name and the request target, and redirects clients
-// to another of its pages.
+// The moved helper starts a web server that responds with its name and the request target, and
+// redirects clients to another of its pages.
 func moved(t *testing.T, name string) *httptest.Server {
 	var s *httptest.Server
 	s = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -69,7 +69,8 @@ func startOIDCProvider(t *testing.T) (issuer string) {
 	return issuer
 }
 
-// The front has the routes of the guide. A second agent serves the application and oauth2-proxy.
+// Single sign-on must work in a real browser. The load balancer uses the routes from
+// single-sign-on.md, and a second agent serves the application and oauth2-proxy.
 func TestSingleSignOnInABrowser(t *testing.T) {
 	lab.Need(t, "chromium", "oauth2-proxy")
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

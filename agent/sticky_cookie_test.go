@@ -202,7 +202,8 @@ func reload(t *testing.T, f *fixture) {
 	}
 }
 
-// A cookie can name any node, so the agent must track every node individually.
+// An application's cookie can name any node. If such cookies are configured, the agent must
+// therefore track all nodes in detail.
 func TestCookieMayNameAnyNode(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	for _, cookie := range []*config.Cookie{nil, new(config.Cookie)} {

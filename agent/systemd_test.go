@@ -19,7 +19,7 @@ func listenOn(t *testing.T, network, addr string) net.Listener {
 	return ln
 }
 
-// notes records the notifications to the service manager.
+// The notes type records the agent's notifications to the service manager.
 type notes struct {
 	mu  sync.Mutex
 	all []string

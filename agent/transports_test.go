@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// ear is a test socket to which an agent sends beats.
+// The ear type is a test socket that receives an agent's beats.
 type ear struct {
 	t    *testing.T
 	conn *net.UDPConn
@@ -34,7 +34,7 @@ func newEar(t *testing.T) *ear {
 	return &ear{t: t, conn: c, addr: c.LocalAddr().(*net.UDPAddr).AddrPort()}
 }
 
-// hears waits for a new beat, and checks that it comes from the given address.
+// The hears helper waits for a new beat, and checks that it comes from the given address.
 func (e *ear) hears(from netip.AddrPort) {
 	e.t.Helper()
 	for e.next(time.Millisecond) != (netip.AddrPort{}) {
@@ -89,7 +89,7 @@ func TestReloadOfPeers(t *testing.T) {
 		t.Error("the socket was reopened although only the peers changed")
 	}
 
-	// Adding a multicast group does not affect the peers.
+	// After a multicast group is added, the agent must keep sending beats to its unicast peers.
 	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), freeUDP(t).Port())
 	good(gossipText(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
 	if len(f.transports.active) != 2 || f.transports.active[1].Transport != socket {

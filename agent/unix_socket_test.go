@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// atSocket starts a server on a Unix socket that echoes requests over HTTP/1.1 and h2c. It passes
-// health checks only if they have one specific Host header.
+// atSocket starts a server on a Unix socket that echoes requests over HTTP/1.1 and h2c, and returns
+// the socket's path. Its /health page fails unless the Host header is www.test.
 func atSocket(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", file)

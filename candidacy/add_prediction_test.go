@@ -22,8 +22,8 @@ func TestAddPrediction(t *testing.T) {
 			m.Live.Predict(m.Node.Sequence) // as the proxy does when it forwards the request
 			got += m.Name + " "
 		}
-		// The expected choices differ by sort function. For byCPU, a single predicted request uses
-		// up all the idle time of a host with one CPU.
+		// The expected choices depend on the function that sorts the members. With byCPU, a host
+		// with one CPU appears fully busy as soon as addPrediction has counted one request for it.
 		want := map[string]string{
 			"byLoad": "www1 www2 www1 www2 ", "byBusyChildren": "www1 www1 www2 www1 ", "byCPU": "www1 www2 www3 www1 ",
 		}[sort]

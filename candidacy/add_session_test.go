@@ -112,8 +112,8 @@ func Example_addSession() {
 }
 
 // The agent's session cookie must never overwrite an application cookie with the same name. In the
-// table, M stands for the cookie value of the member that responds, and O for that of another
-// member.
+// test cases, "M" is a placeholder for the cookie value that identifies www1, which serves the
+// request. "O" is a placeholder for the value that identifies www2.
 func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2")
 	marks := strings.NewReplacer("M", sessionValue(f, "www1"), "O", sessionValue(f, "www2"))

@@ -40,8 +40,8 @@ func TestDecisionsDoNotAllocate(t *testing.T) {
 	f := hundredMembers()
 	chains := [][]string{classicChain(), candidacy.DefaultChain()}
 	for _, s := range candidacy.Builtin().Specs() {
-		// Skip byHostname, because it uses package regexp, which allocates under the race detector.
-		// Skip byExpr, because TestByExprAllocatesLittle covers it.
+		// Skip byHostname, because its regular expression allocates under the race detector. Skip
+		// byExpr, whose allocations are checked in TestByExprAllocatesLittle.
 		if s.Name != "byHostname" && s.Name != "byExpr" {
 			chains = append(chains, []string{s.Example})
 		}

@@ -112,8 +112,8 @@ func chosenBy(t *testing.T, text string, steps []string) []*node.Member {
 	return all
 }
 
-// sessionCookies returns the cookies of a client whose session is on member m. It includes both
-// supported formats: the member's address, and the value that addSession sets.
+// sessionCookies returns the cookies of a client whose session is on member m. The cookies identify
+// m in both supported ways: by its address, and by the value that addSession sets.
 func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields {
 	addr, _ := m.Addr()
 	plain := fmt.Sprintf("%x", addr.AsSlice())
@@ -123,8 +123,8 @@ func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields
 	return candidacytest.Fields{Cookie: []string{"PHPSESSID=" + plain, marked}}
 }
 
-// mixedFarm describes a farm with both kinds of member. Nodes announce their metrics in beats. The
-// metrics of static servers ("physicals") are pushed to this agent or measured by it.
+// mixedFarm describes a farm with both kinds of member: nodes, which run an agent and announce
+// their own metrics, and static servers ("physicals"), which run no agent.
 const mixedFarm = `
 	self www1 load=1 stat.queue=4
 	www2 load=3 age=1s stat.queue=1 stat.a.b=7
@@ -166,7 +166,8 @@ func TestAthenaAllFunctionsAcceptMixedFarms(t *testing.T) {
 	}
 }
 
-// Static servers and nodes that have the same pushed statistic are sorted together by its value.
+// When a chain sorts by a statistic that was pushed through the API, static servers and nodes must
+// be ranked together in one list.
 func TestAthenaPushedStatsSortPhysicals(t *testing.T) {
 	checkRows(t, []row{
 		{

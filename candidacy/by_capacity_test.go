@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// manyRequests is the sample size for tests of random choices.
+// manyRequests is the number of requests that a test sends to measure a random distribution.
 const manyRequests = 4000
 
 // shares returns the fraction of requests for which each member is chosen. It fails the test if
@@ -69,8 +69,8 @@ func TestByCapacityShufflesAll(t *testing.T) {
 		got := ordered(t, f, seed, "byCapacity")
 		second[got[5:9]]++
 	}
-	// There are two ways for www2 to be second: the order starts with www1, www2 or with www3,
-	// www2. Add the probabilities of both.
+	// www2 is second if the order starts with [www1 www2] or with [www3 www2]. The expected
+	// frequency is the sum of these two probabilities.
 	want := 0.6*3/4 + 0.1*3/9
 	if got := float64(second["www2"]) / requests; math.Abs(got-want) > 5*math.Sqrt(want*(1-want)/requests) {
 		t.Errorf("www2 was the second for %.3f of the requests, want %.3f", got, want)

@@ -31,9 +31,9 @@ func TestByCost(t *testing.T) {
 	})
 }
 
-// byCost scales each load by the highest load seen (the high-water mark). The overloaded host www2
-// must sort last with a current mark, but does not with a stale, very high mark. The metrics come
-// from a real mod_backhand cluster.
+// byCost divides each host's load by the highest load seen in the cluster (the high-water mark).
+// With a mark of 16, the overloaded host www2 must sort last. With a stale mark of 512, load hardly
+// counts, so the hosts are sorted by memory alone.
 func TestByCostDependsOnHighWaterMark(t *testing.T) {
 	const hosts = "www1 mem=70% load=1\nwww2 mem=60% load=15\nwww3 mem=50% load=2"
 	if got := ordered(t, candidacytest.Cluster(hosts), 1, "byCost"); got != "www3 www1 www2" {

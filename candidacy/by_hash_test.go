@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// chosenFor runs "byHash path" for the given number of different paths. It returns a map from each
-// path to the name of the chosen member.
+// chosenFor runs the chain "byHash path" for the given number of different URL paths. It returns a
+// map from each URL path to the name of the chosen member.
 func chosenFor(f *node.Farm, paths int) map[string]string {
 	c := candidacytest.Chain(candidacy.Builtin(), "byHash path")
 	out := map[string]string{}
@@ -63,8 +63,8 @@ func TestByHashMovesOnlyKeysOfRemovedMember(t *testing.T) {
 }
 
 func TestByHashIsTheSameOnEveryHost(t *testing.T) {
-	// The order of byHash must never change, because agents of different versions must send the
-	// same key to the same member.
+	// The order in which byHash ranks the members must never change, because agents of different
+	// versions must send a given request to the same member.
 	f := candidacytest.Cluster("www1\nwww2\nwww3\nphysical app1")
 	if got := ordered(t, f, 1, "byHash path"); got != ordered(t, f, 2, "byRandom", "byHash path") {
 		t.Errorf("result depends on the input order: %s", got)

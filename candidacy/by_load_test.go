@@ -88,7 +88,8 @@ func Example_byLoad() {
 	//   app1 (load unknown)
 }
 
-// BenchmarkSort sorts a large cluster without the usual byLogWindow step before it.
+// BenchmarkSort measures sorting all 100 members of a farm. A typical chain would shorten the list
+// with byLogWindow first.
 func BenchmarkSort(b *testing.B) {
 	f := hundredMembers()
 	req := candidacytest.Request(f)

@@ -10,7 +10,7 @@ import (
 	"backhand/candidacy/candidacytest"
 )
 
-// nodes returns a cluster description with n nodes, www1 to wwwN.
+// The nodes helper returns the description of a cluster with n nodes, named www1, www2 and so on.
 func nodes(n int) string {
 	var b strings.Builder
 	for i := range n {

@@ -198,7 +198,7 @@ func TestBySessionRejectsInvalidNames(t *testing.T) {
 	})
 }
 
-// FuzzBySession tries arbitrary cookie values and paths.
+// FuzzBySession runs bySession on requests with arbitrary cookie values and URL paths.
 func FuzzBySession(f *testing.F) {
 	for _, seed := range []string{
 		"0a000001", "0A000002rest", "20010db8000000000000000000000003", "m439f77c8eef55c57", "m439f77c8eef55c5\xff", "0a00000", ";", "=", "",

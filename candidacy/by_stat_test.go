@@ -148,7 +148,7 @@ func Example_byStat_pushed() {
 	//   dropped app3 (not <9: stat.queue unknown)
 }
 
-// FuzzByStat tries arbitrary arguments.
+// FuzzByStat passes arbitrary arguments to the byStat function.
 func FuzzByStat(f *testing.F) {
 	for _, s := range []string{"load1 <4 asc", "stat.queue", "stat.a-b >=0 <=1e9 desc", "stat.", "stat.\x00 <1", "stat.é", "age <0x1p-2", "mu >-0 <1_0"} {
 		f.Add(s)

@@ -19,8 +19,9 @@ func identicalNodes(n int) string {
 	return b.String()
 }
 
-// subset returns the members that the given chain step keeps. The step runs on a load balancer
-// whose ID is front and which handles the given share of the cluster's traffic.
+// The subset helper runs one chain step and returns the members that it keeps. The front argument
+// is the ID of the load balancer that runs the step. The share argument is the fraction of the
+// cluster's traffic which that load balancer handles.
 func subset(f *node.Farm, front uint64, share float64, step string) []*node.Member {
 	f.Front, f.Share = front, share
 	return selectFrom(candidacytest.Request(f), step)

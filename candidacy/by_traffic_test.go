@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// A loadReport describes the load that a member reported to this load balancer. The field ago is
-// the age of the report, and own is the number of requests that this load balancer had in flight to
-// the member at that time.
+// A loadReport describes the load that a member reported to this load balancer. Its ago field is
+// the age of the report. Its own field is the number of requests that this load balancer had in
+// flight to the member when the report arrived.
 type loadReport struct {
 	member        string
 	n, slots, mu  float64
@@ -42,8 +42,8 @@ func recordLoad(f *node.Farm, all ...loadReport) {
 	}
 }
 
-// ordered returns the member names in the order that Explain gives. It fails the test if Select
-// chooses a different first member.
+// The ordered helper runs a chain with Explain and returns the names of the resulting members, in
+// order. It fails the test if Select chooses a different first member.
 func ordered(t *testing.T, f *node.Farm, seed uint64, steps ...string) string {
 	t.Helper()
 	c := candidacytest.Chain(candidacy.Builtin(), steps...)
@@ -257,8 +257,9 @@ func TestAutoIsLeastConnectionsForStaticServers(t *testing.T) {
 	})
 }
 
-// A member's beat eventually replaces the load that the member reported in a response. This must
-// take longer if there are many load balancers, or they would all choose the same member at once.
+// A member reports its load both in responses and in periodic beats, and a beat eventually replaces
+// the value from a response. With many load balancers, the replacement must happen later. Otherwise
+// all load balancers would act on the same beat and choose the same member.
 func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 	for _, c := range []struct {
 		step string

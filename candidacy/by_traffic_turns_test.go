@@ -26,8 +26,9 @@ func countFirstPath(f *node.Farm, loops int, paths []string, steps ...string) ma
 	return counts
 }
 
-// Idle members must take turns separately for each class of request. With a single rotation over
-// four members, a page with three assets would always be served by the same member.
+// Idle members must take turns separately for each class of request, such as pages and images.
+// Suppose that four members shared one rotation, and clients always fetched a page and then three
+// assets. The same member would then serve the page every time.
 func TestIdleMembersTakeTurnsInEachClass(t *testing.T) {
 	f := candidacytest.Cluster("a slots=2 mu=10\nb slots=16 mu=11\nc slots=4 mu=30\nd slots=4 mu=10")
 	got := countFirstPath(f, 40, []string{"/", "/a.js", "/b.js", "/c.js"}, "auto")

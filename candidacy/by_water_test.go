@@ -48,8 +48,8 @@ func TestByWater(t *testing.T) {
 			map[string]float64{"www1": 0.75, "www2": 0.25},
 		},
 		{
-			// The 10 requests expected at www1 set a target of 10 for each member. app1 already has
-			// 5, so it has room for 5 and www1 for 10.
+			// www1 expects 10 new requests, so byWater aims for 10 requests per member. app1
+			// already has 5 requests and can take 5 more, while www1 can take 10.
 			"outstanding requests count for a physical", "www1 mu=10 inflight=0 arrivals=10\nphysical app1 outstanding=5", "byWater",
 			map[string]float64{"www1": 10. / 15, "app1": 5. / 15},
 		},
@@ -59,8 +59,8 @@ func TestByWater(t *testing.T) {
 }
 
 func TestByWaterCountsErrorsAsInFlight(t *testing.T) {
-	// Two equal members expect 10 requests, so the target is 5 each. With byError, the 3 errors of
-	// www1 count as requests in flight, which leaves it room for only 2.
+	// Two equal members expect 10 new requests in total, so byWater aims for 5 per member. byError
+	// counts the 3 errors of www1 as requests in flight, so www1 can take only 2 more.
 	const two = "www1 mu=10 arrivals=5 errors=3\nwww2 mu=10 arrivals=5"
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 2. / 7, "www2": 5. / 7}, "byError 5s", "byWater")
 	checkShares(t, candidacytest.Cluster(two), map[string]float64{"www1": 0.5, "www2": 0.5}, "byWater")

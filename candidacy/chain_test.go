@@ -86,8 +86,9 @@ func TestAppendCandidates(t *testing.T) {
 		{"empty farm", "", "", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			// Take the already tried members from a separate copy of the cluster, as after a new
-			// snapshot. The code must then match them by key, not by pointer.
+			// Look up the already tried members in a second copy of the cluster, as if the snapshot
+			// had been replaced since the first attempt. The chain must recognize these members
+			// even though their pointers differ.
 			var tried []*node.Member
 			for name := range strings.FieldsSeq(row.tried) {
 				tried = append(tried, candidacytest.Member(candidacytest.Cluster(row.cluster), name))

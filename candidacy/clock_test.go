@@ -20,9 +20,9 @@ type clock struct {
 	set   time.Duration // offset of the wall clock
 }
 
-// after returns what time.Now would return when d has passed since the start. It writes to the
-// memory of a time.Time, which is the only way to make the wall and monotonic readings disagree.
-// Because that is fragile, it verifies the result.
+// The after method returns what time.Now would return once d has passed since the clock started. It
+// modifies the private fields of a time.Time, because there is no other way to make the wall and
+// monotonic readings disagree. That is fragile, so the method verifies its result.
 func (c *clock) after(d time.Duration) time.Time {
 	c.t.Helper()
 	now := c.began.Add(d)
@@ -53,9 +53,9 @@ func TestWallClockJumpDoesNotAffectDecisions(t *testing.T) {
 	}
 }
 
-// chosen returns the members that a chain chooses in the minutes after the wall clock jumps. www1
-// is an old member that reported a high load, www2 joined recently, and www3 had failed requests
-// and a failed connection.
+// The chosen helper returns the members that a chain chooses in the minutes after the wall clock
+// jumps. The farm has three members: www1 reported a high load, www2 joined recently, and www3 had
+// failed requests and a failed connection.
 func chosen(c *clock, steps []string) string {
 	live, set := node.NewLiveSet(), c.set
 	c.set = 0

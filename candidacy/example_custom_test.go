@@ -16,7 +16,8 @@ func Example_customFunction() {
 	registry := candidacy.Builtin()
 	registry.Add(byWriter())
 
-	// The rest shows what the agent does with a route's chain.
+	// The rest of this example does what the agent does with a route's chain: it parses the chain
+	// and runs it.
 	chain, errs := registry.Parse([]string{"byWriter 8", "byLoad"})
 	if errs != nil {
 		fmt.Println(errs)
@@ -32,7 +33,7 @@ func Example_customFunction() {
 		fmt.Println(method, "goes to", candidates[0].Name)
 	}
 
-	// Args validates the arguments when the chain is parsed.
+	// Invalid arguments are reported when the chain is parsed.
 	_, errs = registry.Parse([]string{"byWriter many"})
 	fmt.Println(errs[0])
 
@@ -42,8 +43,9 @@ func Example_customFunction() {
 	// step 1: byWriter: CPUS is "many", want an integer from 1 to 1000000000 (usage: byWriter [CPUS])
 }
 
-// byWriter returns the function's Spec. Make parses the arguments when a chain is parsed. Run is
-// called concurrently, once per decision, and must follow the rules of [candidacy.Func].
+// byWriter returns the Spec that defines the custom candidacy function. The Spec's Make function
+// parses the arguments and returns a Step. The Step's Run function is called concurrently, once per
+// balancing decision, and must follow the rules of [candidacy.Func].
 func byWriter() candidacy.Spec {
 	return candidacy.Spec{
 		Name: "byWriter", Usage: "byWriter [CPUS]", Example: "byWriter 8",

@@ -40,8 +40,8 @@ func selectFrom(req *candidacy.Request, steps ...string) []*node.Member {
 	return c.Select(req, candidacy.AppendCandidates(nil, req, nil))
 }
 
-// checkErrors checks that parsing each key of wants as a chain step fails with the error in its
-// value.
+// checkErrors checks that invalid chain steps are rejected. The wants argument maps the text of
+// each step to the expected parse error.
 func checkErrors(t *testing.T, wants map[string]string) {
 	t.Helper()
 	for step, want := range wants {
@@ -80,7 +80,8 @@ func printMark(lead string, m candidacy.Mark) {
 	fmt.Printf("%s%s (%s)\n", lead, m.Member.Name, m.Note)
 }
 
-// sorted returns the members' names in alphabetical order, for results whose order is random.
+// The sorted helper returns the members' names in alphabetical order, so that tests can compare
+// results whose order is random.
 func sorted(members []*node.Member) []string {
 	names := make([]string, len(members))
 	for i, m := range members {

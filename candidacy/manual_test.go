@@ -126,7 +126,8 @@ func functionsMarkdown() string {
 	return index.String() + "\n" + sections.String()
 }
 
-// markCode puts backticks around the function's arguments and the names of functions.
+// markCode formats a line of a candidacy function's help text as Markdown. It puts backticks around
+// argument names and function names.
 func markCode(s candidacy.Spec, line string) string {
 	names := regexp.MustCompile(`\b[A-Z]+\b`).FindAllString(s.Usage, -1)
 	for _, other := range candidacy.Builtin().Specs() {

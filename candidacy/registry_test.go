@@ -80,8 +80,8 @@ func TestEachFunctionMeetsFuncContract(t *testing.T) {
 				t.Fatalf("the example %q: %v", s.Example, err)
 			}
 			if s.Name == "byRoundRobin" {
-				// Check runs the step twice and expects the same result, so give each call a new
-				// byRoundRobin step.
+				// candidacytest.Check runs the step twice and expects the same result. byRoundRobin
+				// remembers its position between calls, so create a new step for each call.
 				step.Run = func(req *candidacy.Request, in []*node.Member) []*node.Member {
 					return s.Make(nil).Run(req, in)
 				}

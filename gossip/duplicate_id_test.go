@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// In a cluster without encryption, anyone can forge a beat with the highest possible boot number.
-// Such a beat must not make the table ignore the real node forever.
+// In a cluster without encryption, anyone can forge a beat with the highest possible boot number,
+// which makes the node's real beats look outdated. The table must not ignore the real node forever.
 func TestNodeRecoversFromForgedBootNumber(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	real := func(sequence uint64, at time.Time) Result { return table.Observe(beat(1, sequence, "a"), from, at) }
@@ -78,9 +78,9 @@ func TestEachCloneIsReportedUntilRepaired(t *testing.T) {
 	}
 }
 
-// Two other agents use this agent's node ID, with boot numbers 9 and 3. This agent's own number is
-// 5. The tracker must notice that the agent with the higher number has stopped, even though the
-// other still sends beats.
+// This agent has boot number 5. Two other agents use the same node ID, with boot numbers 9 and 3.
+// This agent must notice when the agent with number 9 stops, even though the agent with number 3
+// still sends beats.
 func TestPreferredCloneDisappears(t *testing.T) {
 	for state, after := range map[node.State]time.Duration{node.Up: 3 * time.Second, node.Leaving: networkCheckInterval} {
 		var tw cloneTracker

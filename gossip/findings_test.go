@@ -15,7 +15,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// findings returns the kinds of the current findings and the text of the first.
+// The findings method returns the kinds of all problems that the agent currently reports, and the
+// text of the first problem.
 func (a *agent) findings() (kinds, text string) {
 	synctest.Wait()
 	var all []string
@@ -41,8 +42,9 @@ func (a *agent) mustFind(t *testing.T, when, want string, says ...string) {
 	}
 }
 
-// mustLog checks the log entries for the given kind of finding. The finding must have been raised
-// and resolved the given numbers of times.
+// mustLog checks how often the agent has logged a finding of the given kind. The began argument is
+// the expected number of times it was raised, and the over argument is the expected number of times
+// it was resolved.
 func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 	t.Helper()
 	lines := a.log.with("finding=" + kind)
@@ -117,7 +119,8 @@ func TestPacketLossIsNotIsolation(t *testing.T) {
 	})
 }
 
-// group4 simulates a multicast group behind a switch whose IGMP membership can expire.
+// The group4 type is a transport that simulates IPv4 multicast through a switch. The switch stops
+// forwarding datagrams when the host's IGMP membership expires.
 type group4 struct {
 	gossip.Transport
 	own       netip.Addr

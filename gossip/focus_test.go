@@ -125,8 +125,9 @@ func TestIneligibleNodesLeaveFocus(t *testing.T) {
 			table.Observe(b, from, start.Add(time.Second))
 		}
 	}
-	// All nodes except the first three send two more beats. The table keeps full details only for a
-	// subset of the nodes, and a node that joins the subset needs the second beat to supply them.
+	// All nodes except the first three send two more beats. Two are needed because the table stores
+	// full details for only some nodes. When the table selects a replacement node, it gets the
+	// details from that node's next beat.
 	var after []*node.Node
 	for sequence := range uint64(2) {
 		now := start.Add(time.Duration(6+sequence) * time.Second)

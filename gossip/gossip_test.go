@@ -49,7 +49,7 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 	return l.b.Write(p)
 }
 
-// with returns the lines that contain the text.
+// The with method returns the log lines that contain the given text.
 func (l *logBuffer) with(text string) (lines []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,7 +111,8 @@ func address(n byte) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 40000)
 }
 
-// sees returns the name and state of each peer that the agent knows, in alphabetical order.
+// The sees method returns the name and state of each peer that the agent knows, in alphabetical
+// order.
 func (a *agent) sees() string {
 	synctest.Wait()
 	var list []string
@@ -196,8 +197,8 @@ func TestPartitionHeals(t *testing.T) {
 	})
 }
 
-// When a network partition ends, the first node that receives a beat must reply at once. The nodes
-// refuse each other's requests until both have received a recent beat.
+// When a network partition ends, the first node that receives a beat must reply at once with its
+// own beat. Until both nodes have received a recent beat, they refuse each other's requests.
 func TestBothSidesRecoverAfterPartition(t *testing.T) {
 	t.Parallel()
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {
@@ -326,7 +327,8 @@ func TestForeignDatagramsAllocateNothing(t *testing.T) {
 	}
 }
 
-// flood is a transport that receives the same datagram repeatedly once start is closed.
+// A flood is a transport whose Receive method returns the same datagram over and over, beginning
+// when its start channel is closed.
 type flood struct {
 	b           []byte
 	from        netip.AddrPort

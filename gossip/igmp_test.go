@@ -8,8 +8,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// A simSwitch simulates a faulty network, as seen by a host whose peers send one beat per second.
-// Times are in seconds.
+// A simSwitch simulates a network switch that can stop forwarding multicast to a host. Each of the
+// host's peers sends one beat per second. All times in the struct are in seconds.
 type simSwitch struct {
 	peers   int
 	forgets float64    // time after a join until the membership expires; 0 for never

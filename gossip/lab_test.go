@@ -105,8 +105,8 @@ func TestMulticastIPv6(t *testing.T) {
 	t.Run("receives only its own group", func(t *testing.T) { checkOnlyOwnGroup(t, one, two) })
 }
 
-// checkHopLimitAndScope checks that hop limit 0 and interface-local scope keep a datagram on the
-// host.
+// checkHopLimitAndScope checks that an IPv6 multicast datagram does not leave the host if its hop
+// limit is 0 or its group has interface-local scope.
 func checkHopLimitAndScope(t *testing.T, one, two *lab.Host) {
 	const onHost = "[ff01::db8:4445]:4445,1"
 	near, near1 := groupAt(t, one, "[ff05::db8:4445]:4445,0", addr6(one)), groupAt(t, one, onHost, addr6(one))

@@ -11,16 +11,18 @@ import (
 	"backhand/gossip/node"
 )
 
-// A life describes when a simulated peer sends beats, in seconds since the start of the test. The
-// peer starts at l.born and stops at l.until. If l.again is set, it resumes at that time.
+// A life describes when a simulated peer sends beats. The peer starts at the time in the born field
+// and stops at the time in the until field. If the again field is set, the peer resumes at that
+// time. All times are in seconds since the start of the test.
 type life struct {
 	born, until, again float64
 	left               float64 // when the peer announces that it is leaving
 	interval           float64 // seconds between beats; 0 means 1
 }
 
-// at returns the peer as a receiver would see it at the given time, or nil before its first beat.
-// The number identifies the peer and offsets its beats from those of other peers.
+// The at method returns the peer's state as a receiver would see it at the given time, or nil if
+// the peer has not sent a beat yet. The number argument determines the peer's ID and address. It
+// also delays the beats slightly, so that different peers do not send at the same instant.
 func (l life) at(number int, now float64) *node.Node {
 	every := l.interval
 	if every == 0 {

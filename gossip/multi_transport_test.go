@@ -38,7 +38,7 @@ func TestTwoTransportsCountOnce(t *testing.T) {
 	})
 }
 
-// broken is a transport that can be made to fail.
+// The broken type is a transport that a test can make fail.
 type broken struct {
 	gossip.Transport
 	send, receive atomic.Bool
@@ -235,7 +235,7 @@ func startSpeaker(t *testing.T, name string, accept []netip.Prefix, transports .
 	return s
 }
 
-// hears waits until s knows exactly the given peers, and returns them.
+// The hears method waits until s has discovered exactly the given peers, and returns their nodes.
 func (s *speaker) hears(t *testing.T, want ...*speaker) []*node.Node {
 	t.Helper()
 	var nodes []*node.Node

@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// talker is a Gossiper on real sockets that records the notes it receives.
+// A talker is a Gossiper that uses real sockets and records the one-off messages (notes) that it
+// receives from peers.
 type talker struct {
 	*gossip.Gossiper
 	number byte
@@ -57,8 +58,8 @@ func testRing(t *testing.T) *wire.Keyring {
 	return k
 }
 
-// exchangeNotes waits until all agents know each other. Each agent then sends several notes, and
-// every other agent must receive each note exactly once.
+// exchangeNotes waits until all agents know each other. Each agent then sends several one-off
+// messages (notes), and every other agent must receive each message exactly once.
 func exchangeNotes(t *testing.T, all ...*talker) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {

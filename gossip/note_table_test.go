@@ -18,14 +18,15 @@ func note(boot, sequence uint64) *wire.Note {
 	return &wire.Note{ID: id(2), Boot: boot, Sequence: sequence, Payload: []byte("x")}
 }
 
-// sealedNote marks the note as received encrypted.
+// sealedNote marks n as having arrived in an encrypted datagram.
 func sealedNote(n *wire.Note) *wire.Note {
 	n.Key = 1
 	return n
 }
 
-// The table must accept a wire.Note only from a node that has recently sent a beat, and only once.
-// Each step of a case advances the clock and then delivers a beat or a note.
+// The table must accept a one-off message (a wire.Note) only once, and only from a node that has
+// recently sent a beat. Each test case is a list of steps. A step advances the clock and then
+// delivers a beat or a message.
 func TestObserveNoteChecksSender(t *testing.T) {
 	const second = time.Second
 	type step struct {
@@ -184,8 +185,8 @@ func TestNotesAreRateLimitedPerNode(t *testing.T) {
 	}
 }
 
-// In any order of arrival, no note is accepted twice, and every new note within the replay window
-// is accepted.
+// The test delivers wire.Note messages in random order. The replay window must never accept a
+// message twice. It must accept every new message whose sequence number is recent enough.
 func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var h replayWindow
@@ -211,8 +212,8 @@ func TestEachNoteIsAcceptedOnce(t *testing.T) {
 	})
 }
 
-// sealedNotes returns the given number of encoded notes from one node. The size argument is the
-// length of each payload in bytes.
+// sealedNotes returns the given number of wire.Note datagrams, all from the same node and encoded
+// with the given keys. The size argument is the length of each payload in bytes.
 func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]byte) {
 	for i := range notes {
 		n := wire.Note{ID: id(1000), Boot: 1, Sequence: uint64(i + 1), Payload: bytes.Repeat([]byte("n"), size)}
@@ -225,8 +226,9 @@ func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]by
 	return list
 }
 
-// newNoteReceiver returns a receiver that accepts the datagrams from sealedNotes, because it has
-// already seen a beat from their sender.
+// newNoteReceiver returns a receiver that is ready to accept wire.Note datagrams, because it has
+// already seen a beat from the sending node. The receiver passes each payload to the given
+// callback.
 func newNoteReceiver(t testing.TB, told func([]byte) error) (r *receiver, keys *wire.Keyring) {
 	keys, beats := sealedBeats(t, 1, 1)
 	g := newReceivingGossiper(t, keys)
@@ -292,7 +294,7 @@ func BenchmarkReceiveEncryptedNote(b *testing.B) {
 	}
 }
 
-// BenchmarkDropNote measures the cost of a rejected note.
+// BenchmarkDropNote measures the cost of rejecting a datagram that holds a wire.Note.
 func BenchmarkDropNote(b *testing.B) {
 	r, keys := newNoteReceiver(b, func([]byte) error { return nil })
 	other, err := wire.NewKeyring("web", []wire.Key{wire.NewKey(1)}, wire.Enforce)

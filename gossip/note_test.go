@@ -33,14 +33,15 @@ func (e *inbox) told(from node.ID, payload []byte, _ time.Time) error {
 	return e.err
 }
 
-// notes returns the notes received so far, in order.
+// The notes method returns the messages that the inbox has received so far, in order.
 func (e *inbox) notes() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.heard)
 }
 
-// mustReceive waits until all goroutines are blocked, and then checks the notes in the inbox.
+// mustReceive waits until all goroutines are blocked, and then checks that the inbox holds the
+// wanted messages.
 func (e *inbox) mustReceive(t *testing.T, when string, want ...string) {
 	t.Helper()
 	synctest.Wait()
@@ -49,7 +50,7 @@ func (e *inbox) mustReceive(t *testing.T, when string, want ...string) {
 	}
 }
 
-// listener is an agent with an inbox.
+// A listener is an agent that collects the one-off messages from its peers in an inbox.
 type listener struct {
 	*agent
 	inbox inbox
@@ -114,7 +115,7 @@ func TestNoteReachesAllPeers(t *testing.T) {
 	}
 }
 
-// copier wraps a transport and claims to send each datagram to the given number of destinations.
+// A copier wraps a transport and reports a configurable number of destinations per datagram.
 type copier struct {
 	gossip.Transport
 	copies int
@@ -138,8 +139,9 @@ func TestAudienceCountsDatagrams(t *testing.T) {
 	})
 }
 
-// Each message sent with Tell must be delivered exactly once. The test uses two networks that
-// duplicate, delay and reorder datagrams, and one of them also loses half.
+// Each message sent with Tell must be delivered exactly once. The test sends over two networks that
+// both duplicate, delay and reorder datagrams. One of the networks also drops half of the
+// datagrams.
 func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)
@@ -207,8 +209,8 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 	})
 }
 
-// Tell must return an error only if all transports fail. It must not log the failure, because the
-// code that sends beats already does.
+// Tell must return an error only if all transports fail. Tell must not log the failure, because the
+// code that sends beats already logs it.
 func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		red, blue := gossiptest.NewNetwork(1), gossiptest.NewNetwork(2)

@@ -13,7 +13,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// noteOf returns a valid datagram with a wire.Note. Its sender is the same node as in sealedBeatOf.
+// noteOf returns a valid datagram that holds a one-off message (a wire.Note) from a fixed test
+// node. The change function can modify the message before it is encoded.
 func noteOf(t *testing.T, keys *wire.Keyring, change func(*wire.Note)) []byte {
 	t.Helper()
 	n := wire.Note{ID: node.ID{0: 0xee}, Boot: 1, Sequence: 1, Payload: []byte("app01 is down")}
@@ -156,8 +157,8 @@ func TestNoteFloodIsBounded(t *testing.T) {
 	})
 }
 
-// An agent must ignore any note that carries its own node ID, whether or not it sent the note
-// itself.
+// An agent must ignore any one-off message (wire.Note) that names the agent's own node ID as the
+// sender, whether or not the agent really sent it.
 func TestNotesWithOwnNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)

@@ -61,8 +61,9 @@ func TestFalseAlarms(t *testing.T) {
 	if alarms, _ := falseAlarms(t, 4, 0.1, 1); alarms != 0 {
 		t.Errorf("4 nodes at 10%% loss: got %d false alarms in 10 minutes, want none", alarms)
 	}
-	// A false alarm occurs when a received beat is followed by six lost ones. The expected number
-	// of alarms follows from the probability of that sequence.
+	// A false alarm occurs when a node wrongly considers a peer dead, because one received beat is
+	// followed by six lost beats. The expected number of alarms follows from the probability of
+	// that sequence.
 	const loss, beats = 0.3, 600
 	alarms, pairs := falseAlarms(t, 16, loss, 2)
 	want := (1 - loss) * math.Pow(loss, missed) * beats * float64(pairs)

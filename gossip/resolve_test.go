@@ -41,7 +41,8 @@ func (n *fakeDNS) count(name string) int {
 	return n.asked[name]
 }
 
-// busy returns the current and the maximum number of concurrent lookups.
+// The busy method returns the number of lookups in progress, and the highest number that have been
+// in progress at once.
 func (n *fakeDNS) busy() (pending, most int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -257,8 +258,8 @@ func TestNameThatCannotBeLookedUpKeepsItsAddresses(t *testing.T) {
 		if got := strings.Count(logged, "cannot resolve"); got != 2 || strings.Count(logged, "\n") != 2 {
 			t.Errorf("got log:\n%s\nwant one line for each of the two names", logged)
 		}
-		// Make the SRV lookup succeed again. Of its two targets, "a" now has a new address and "b"
-		// still fails to resolve.
+		// Make the SRV lookup succeed again. It returns two host names: "a", which now has a new
+		// address, and "b", which still fails to resolve.
 		n.update(func(n *fakeDNS) {
 			n.srv = srv
 			n.hosts = map[string][]string{"a": {"10.58.4.7"}, "web": {"10.58.4.2"}}

@@ -9,8 +9,9 @@ import (
 )
 
 // The test reads the multicast options back from the socket, because on the loopback interface
-// datagrams arrive whatever the options are. It omits the IPv4 multicast interface, which Linux
-// does not report. The tests in network namespaces check the effects of the options.
+// datagrams arrive regardless of these options. The option that selects the IPv4 interface is not
+// checked, because Linux does not report it. Other tests check the effects of the options in
+// network namespaces.
 func TestMulticastSocketOptions(t *testing.T) {
 	source := netip.MustParseAddr("127.0.0.1")
 	for ttl := range 3 {

@@ -48,7 +48,8 @@ func newReporter(t *testing.T, h *lab.Host) *reporter {
 	return r
 }
 
-// joins reports whether the host sends a join report for the group within the given time.
+// The joins method reports whether, within the given time, the host sends an IGMP report to join
+// the multicast group.
 func (r *reporter) joins(group netip.Addr, within time.Duration) bool {
 	b := make([]byte, 2048)
 	for end := time.Now().Add(within); time.Now().Before(end); {
@@ -124,8 +125,9 @@ func TestRejoinIsReported(t *testing.T) {
 	}
 }
 
-// SocketConfig.Way describes the path on which beats are sent. Its result must follow changes to
-// the network interface, and it must fail while the interface is unusable.
+// SocketConfig.Way returns a description of the network interface from which beats are sent. The
+// description must change when the interface changes, and Way must return an error while the
+// interface is unusable.
 func TestSendPathOnLabHost(t *testing.T) {
 	l := lab.New(t, 1)
 	h := l.Host(1)

@@ -116,7 +116,7 @@ func TestSocketsReceiveOnlyTheirDestination(t *testing.T) {
 	}
 }
 
-// unicast sends text to the given port as a unicast datagram instead of to the multicast group.
+// The unicast helper sends the text in a unicast UDP datagram to the given port.
 func unicast(t *testing.T, port uint16, text string) {
 	t.Helper()
 	c, err := net.Dial("udp4", fmt.Sprintf("127.0.0.1:%d", port))

@@ -9,9 +9,10 @@ import (
 	"backhand/gossip/node"
 )
 
-// beatNamesakes feeds the table with beats from several nodes that have the same name, one node per
-// timeline. Each character of a timeline covers 4 s: "x" means beats, "k" encrypted beats, "l" a
-// graceful shutdown, and "." silence.
+// beatNamesakes feeds the table with beats from several nodes that have the same name. Each
+// timeline is a string that describes one node, with one character for every 4 s. The node sends
+// unencrypted beats during "x", sends encrypted beats during "k", shuts down gracefully at "l", and
+// is silent during ".".
 func beatNamesakes(table *Table, timelines ...string) (now time.Time) {
 	for second := range 4 * len(timelines[0]) {
 		now = start.Add(time.Duration(second) * time.Second)

@@ -8,7 +8,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// sealed marks the beat as received encrypted.
+// The sealed helper marks b as having arrived in an encrypted datagram.
 func sealed(b *wire.Beat) *wire.Beat {
 	b.Node.Key = 1
 	return b

@@ -13,8 +13,9 @@ import (
 	"backhand/gossip/wire"
 )
 
-// withStats adds statistics with the given value to the farms of a beat. Each string in names lists
-// the statistics of one farm, separated by spaces. The strings are reused if there are more farms.
+// withStats adds statistics to the farms of a beat, all with the given value. Each of the final
+// arguments is a space-separated list of statistic names for one farm. If there are more farms than
+// lists, the lists are reused.
 func withStats(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	for i := range b.Node.Services {
 		for name := range strings.FieldsSeq(names[i%len(names)]) {
@@ -24,7 +25,8 @@ func withStats(value float64, b *wire.Beat, names ...string) *wire.Beat {
 	return b
 }
 
-// pushedOf returns the statistics of the table's only node as "farm name=value …".
+// pushedOf formats the statistics of the only node in the table. It lists each farm's name,
+// followed by that farm's statistics as name=value pairs.
 func pushedOf(t *testing.T, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -70,8 +72,9 @@ func TestStatisticsComeFromLatestBeatWithFarm(t *testing.T) {
 	}
 }
 
-// The statistics of a node that the table has returned must never change, because any goroutine may
-// read them. So the table must copy them from the beat, whose memory the parser reuses.
+// Once the table has returned a node, any goroutine may read the node's statistics, so they must
+// never change. The table must therefore copy the statistics from the beat, whose memory the parser
+// reuses.
 func TestPublishedStatisticsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withStats(1, beat(1, 1, "a", "b"), "jobs queue")
@@ -166,7 +169,8 @@ func TestReceivingABeatWithStatisticsAllocatesNothing(t *testing.T) {
 	}
 }
 
-// withLabels adds labels to a beat, given as "rack=r1 gpu=".
+// withLabels adds labels to a beat. The labels are given as space-separated key=value pairs, such
+// as "rack=r1 gpu=".
 func withLabels(labels string, b *wire.Beat) *wire.Beat {
 	for l := range strings.FieldsSeq(labels) {
 		key, value, _ := strings.Cut(l, "=")
@@ -175,7 +179,7 @@ func withLabels(labels string, b *wire.Beat) *wire.Beat {
 	return b
 }
 
-// labelsOf returns the labels of the table's only node in the format of withLabels.
+// labelsOf returns the labels of the only node in the table, as space-separated key=value pairs.
 func labelsOf(t *testing.T, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -221,8 +225,8 @@ func TestLabelsComeFromLatestFirstPart(t *testing.T) {
 	}
 }
 
-// The labels of a node that the table has returned must never change, because any goroutine may
-// read them. So the table must copy them from the beat, whose memory the parser reuses.
+// Once the table has returned a node, any goroutine may read the node's labels, so they must never
+// change. The table must therefore copy the labels from the beat, whose memory the parser reuses.
 func TestPublishedLabelsNeverChange(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	b := withLabels("gpu= rack=r1", beat(1, 1))
@@ -277,8 +281,8 @@ func TestAccessDigestsLastUntilAWholeBeatHasNone(t *testing.T) {
 	}
 }
 
-// withClients adds traffic for the given farms to a beat. The request count is the beat's sequence
-// number.
+// withClients adds client traffic counters for the given farms to a beat. It uses the beat's
+// sequence number as the request count.
 func withClients(b *wire.Beat, farms ...string) *wire.Beat {
 	b.Node.Counts = true
 	for _, f := range farms {

@@ -32,8 +32,9 @@ func id(n uint64) (id node.ID) {
 	return id
 }
 
-// part returns datagram k of a beat that node 2 has split into n datagrams. The datagram lists the
-// given farms. Each farm's Served field is set to the sequence number, to identify its beat.
+// The part helper returns one datagram of a beat that node 2 has split into n datagrams. The
+// datagram has the number k and lists the given farms. Each farm's Served field is set to the
+// sequence number, so that tests can tell which beat the farm came from.
 func part(boot, sequence uint64, k, n uint8, farms ...string) *wire.Beat {
 	b := &wire.Beat{Part: k, Parts: n, Node: node.Node{
 		ID: id(2), Boot: boot, Sequence: sequence, Name: "two", State: node.Up, Interval: time.Second,
@@ -58,7 +59,8 @@ func withID(nodeID node.ID, b *wire.Beat) *wire.Beat {
 	return b
 }
 
-// only describes the table's only node as "boot/sequence state farm@sequence …".
+// The only helper formats the single node in the table as "boot/sequence state farm@sequence …".
+// The number after each farm identifies the beat that last updated that farm.
 func only(t testing.TB, table *Table) string {
 	t.Helper()
 	nodes := table.AppendNodes(nil)
@@ -176,8 +178,8 @@ func TestTooManyFarms(t *testing.T) {
 	if got := table.Observe(part(1, 1, 2, 2, names("b", 25)...), from, start); got != Malformed {
 		t.Errorf("65 farms in two parts: result %d, want Malformed", got)
 	}
-	// The limit on farms must also hold if a node sends only the first part of each beat, with
-	// different farms each time.
+	// The limit on the number of farms per node must also hold if a node splits its beats and only
+	// the first datagram of each arrives, with different farms each time.
 	for s := range uint64(100) {
 		if got := table.Observe(part(1, 2+s, 1, 2, names(fmt.Sprintf("%d-", s), 40)...), from, start); got != Updated {
 			t.Fatalf("got result %d, want Updated", got)
@@ -457,9 +459,9 @@ func byID(table *Table) map[node.ID]*node.Node {
 	return m
 }
 
-// The table must limit the number of silent nodes, or a burst of forged nodes would slow it down
-// for an hour. Nodes that were silent before the burst must stay, so that the status page still
-// shows them as dead.
+// The table must limit how many nodes it remembers after they stop sending beats. Otherwise a burst
+// of beats from forged nodes would slow it down for an hour. Nodes that stopped before the burst
+// must be kept, so that the status page still shows them as dead.
 func TestSilentNodesAreLimited(t *testing.T) {
 	table := NewTable(selfID, selfBoot)
 	table.Observe(withID(id(7), beat(7, 1)), from, start)

@@ -214,7 +214,7 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// stuck is a DNS resolver that never responds.
+// The stuck type is a DNS resolver that never responds.
 type stuck struct{ asked chan string }
 
 func (s *stuck) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {

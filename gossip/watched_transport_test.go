@@ -52,7 +52,8 @@ func (h *host) config() WatchConfig {
 	}
 }
 
-// last returns the most recently opened transport and the number opened.
+// The last method returns the most recently opened transport and the total number of transports
+// that have been opened.
 func (h *host) last() (*pipe, int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -152,7 +153,8 @@ func watched(t *testing.T, h *host) (*Watched, *receiveLog) {
 	return w, listenTo(w)
 }
 
-// mustCheck calls checkPath and checks its results.
+// mustCheck makes w check its network path. It fails the test unless w reopens its transport as
+// expected and returns the wanted error.
 func mustCheck(t *testing.T, w *Watched, at time.Time, notified, reopened bool, wantErr error) {
 	t.Helper()
 	got, err := w.checkPath(at, notified)

@@ -141,8 +141,8 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 						continue
 					}
 					if !slices.ContainsFunc(reported, func(b Bypass) bool {
-						// The audit may name another matching route instead, one that deliberately
-						// overrides the rule.
+						// Instead of route i, the audit may report another route that matches the
+						// request, if that route's paths lie within those of route i.
 						standsIn := matches[b.Route](q) && withinPaths(site.Routes.list()[b.Route], r)
 						return (b.Route == i || standsIn) && slices.Contains(b.Settings, setting)
 					}) {

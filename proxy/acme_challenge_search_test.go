@@ -14,9 +14,10 @@ import (
 
 const testChallenge = urlpath.ACMEChallenge + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"
 
-// challengeFarm starts a front that tries its members in order, with one member for each element of
-// responses. An element is a status code, "page" for an HTML page, or "refuses" or "hangs" for a
-// member that accepts no connection. The returned counter counts the requests to all members.
+// challengeFarm starts a front that tries its members in order. Each element of the parameter
+// responses creates one member and selects its behavior: a status code, "page" for an HTML page, or
+// "refuses" or "hangs" for a member that accepts no connection. The returned counter counts the
+// requests to all members.
 func challengeFarm(l *lab, behindAgents bool, responses []string) *atomic.Int64 {
 	requests, order := new(atomic.Int64), "order"
 	for i, response := range responses {

@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// thinks returns a handler that responds after 100 ms with a body of the given size. The response
-// has a Content-Length if length is true, and is chunked otherwise.
+// The thinks helper returns a handler that responds after 100 ms with a body of the given size. The
+// response has a Content-Length if the parameter length is true, and is chunked otherwise.
 func thinks(size int, length bool) http.HandlerFunc {
 	body := strings.Repeat("x", size)
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -30,7 +30,7 @@ func thinks(size int, length bool) http.HandlerFunc {
 	}
 }
 
-// readSlowly reads a body over 300 ms.
+// readSlowly reads a body in pieces, and takes 300 ms in total.
 func readSlowly(t *testing.T, body io.Reader, size int) {
 	t.Helper()
 	for range 30 {
@@ -80,7 +80,7 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	}
 }
 
-// An origin that writes its body slowly counts as busy.
+// The time that an origin takes to write a response body must count toward its load.
 func TestSlowOriginsCountAsLoad(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

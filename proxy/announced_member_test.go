@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// A member whose agent only announces it gets requests directly at its web server. POSTs must not
-// fail if that server closes its connection after each response.
+// If a member's agent only announces the member and does not proxy, requests go directly to the
+// member's web server. POSTs must not fail if that server closes its connection after each
+// response.
 func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const address, requests = "10.0.0.3:80", 10

@@ -101,8 +101,8 @@ func TestInvalidAnswerBodyIsRejected(t *testing.T) {
 	}
 }
 
-// Adding a response body to an answer rule must not change the access digest. Older agents compare
-// digests with this version, and do not have the body setting.
+// Adding a response body to an answer rule must not change the digest of the access rules. Older
+// agents lack the body setting, and their digests must still match those of this version.
 func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		digest := func(body string) uint16 {

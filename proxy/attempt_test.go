@@ -95,7 +95,8 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// Only the member that accepts the request triggers 100 Continue.
+// The first member refuses a request with "Expect: 100-continue", and the second accepts it. The
+// client must get 100 Continue only from the second.
 func TestExpectContinue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -172,7 +173,8 @@ func TestLocalOriginDown(t *testing.T) {
 	})
 }
 
-// A member that recovers is eligible again at once, and a connection is reused after a refusal.
+// A failed dial must mark a member as unreachable, and a successful dial must clear the mark at
+// once. The connection must be reused even if the member's agent refuses the requests on it.
 func TestDialResultsAreRecorded(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -256,7 +258,8 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 	})
 }
 
-// rawMember accepts connections at addr and calls f for each, with the number of the connection.
+// rawMember accepts connections at addr. It calls f for each connection, with that connection's
+// sequence number.
 func (l *lab) rawMember(addr string, f func(n int, c net.Conn, r *bufio.Reader)) {
 	ln := l.net.listen(addr)
 	go func() {
@@ -458,7 +461,7 @@ func TestDeadMemberThenLiveOne(t *testing.T) {
 		if p := l.liveOf("web", "p"); p.Failed() != 0 || p.Outstanding() != 0 || p.Chosen() != 1 {
 			t.Errorf("the live member: failed %d, outstanding %d, chosen %d", p.Failed(), p.Outstanding(), p.Chosen())
 		}
-		// The dead member is now sorted last, so a chain that picks the first candidate skips it.
+		// The dead member is now sorted last, so the default balancing chain must not try it again.
 		l.handler["front"].SetSite(l.toWeb())
 		if l.get("/"); l.outcome().Attempts != 1 {
 			t.Error("the dead member was tried again within a second")
@@ -502,7 +505,7 @@ func TestFailedDials(t *testing.T) {
 }
 
 // A refused connection fails at once, so it does not count toward the limit of tries while other
-// members remain. If all members are dead, requests must not keep trying every one of them.
+// members remain. If all members are dead, however, requests must not keep trying every member.
 func TestManyDeadMembers(t *testing.T) {
 	const dead = 40
 	inLab(t, func(t *testing.T, l *lab) {
@@ -623,7 +626,8 @@ func TestDialWithoutLocalResources(t *testing.T) {
 					t.Errorf("%v: %s: %q after %d attempts and %d dials, %v", lack, target, o.Reason, o.Attempts, dials, o.Err)
 				}
 			}
-			// A request from another agent is refused, so that the sender can try another member.
+			// If the request came from another agent, the agent must refuse it, so that the sender
+			// can try another member.
 			hopField := "Backhand-Hop: " + string(hop.Info{Sender: idOf("one"), Farm: "own", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 			got := l.sendTo(frontAddr, "10.0.0.2", request("GET", "/own", hopField))
 			if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" {

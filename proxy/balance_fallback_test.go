@@ -22,7 +22,7 @@ var (
 
 const sorryAddr = "192.0.2.99:8090"
 
-// sorry responds with the request's target and host.
+// The sorry handler serves the fallback URLs. It responds with the request's target and host.
 func sorry(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, "sorry %s at %s", r.RequestURI, r.Host)
 }
@@ -67,7 +67,7 @@ func (tc *forwardCase) check(t *testing.T, l *lab) {
 
 const away, closed = "http://" + sorryAddr + "/away.html", "http://" + sorryAddr + "/closed.html?why=down"
 
-// The response bodies of the two fallback URLs.
+// These constants are the response bodies that the two fallback URLs return.
 const toAway, toClosed = "sorry /away.html at " + sorryAddr, "sorry /closed.html?why=down at " + sorryAddr
 
 func TestForwards(t *testing.T) {
@@ -121,7 +121,8 @@ func TestForwards(t *testing.T) {
 	})
 }
 
-// At most eight fallbacks are followed.
+// If a fallback farm has a fallback of its own, the front follows the chain for at most eight
+// steps.
 func TestChainedForwards(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withForwards(l)
@@ -175,8 +176,8 @@ func TestAthena13OffAndDownAreRedirectedDifferently(t *testing.T) {
 	})
 }
 
-// The when_empty setting applies only if the farm has no fallback. It never sends requests to a
-// farm that is out of service.
+// The when_empty setting must apply only if the farm has no fallback. The setting must never send
+// requests to a farm that is out of service.
 func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web", "spare")
@@ -278,7 +279,8 @@ func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 	})
 }
 
-// Fallbacks also apply after failed attempts, but each is tried only once.
+// A farm's fallback must also be used if the attempts on the farm's members fail. Each fallback is
+// tried only once.
 func TestForwardsAfterFailures(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

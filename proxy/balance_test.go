@@ -205,8 +205,9 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 
 const checkFailed = "connect: no answer within 1s"
 
-// If all members are down because their health checks time out, they still get requests, since the
-// checks may be wrong. If the checks are right, the client gets the usual error.
+// If all members are down because their health checks time out, the members must still get
+// requests, since the checks may be wrong. If the members really are down, the client gets the
+// usual error.
 func TestLastResortMembers(t *testing.T) {
 	down := node.Standing{Down: true, NoAnswer: true, Why: checkFailed}
 	withdrawn := node.Standing{Down: true, Why: "GET /health: 503"}
@@ -248,7 +249,7 @@ func TestLastResortMembers(t *testing.T) {
 }
 
 // While all members are down, an unreachable member gets only one request at a time. As soon as one
-// request succeeds, it gets all requests again.
+// request succeeds, that restriction ends.
 func TestOneRequestAtATimeWhileAllMembersAreDown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -380,7 +381,8 @@ func TestFastFailuresDrawFewRequests(t *testing.T) {
 	}
 }
 
-// worksOrFails succeeds after 50 ms or fails after 1 ms.
+// worksOrFails returns a handler that succeeds after 50 ms if the parameter works is true, and
+// otherwise fails after 1 ms.
 func worksOrFails(works bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if works {
@@ -395,8 +397,8 @@ func worksOrFails(works bool) http.HandlerFunc {
 func agentAt(i int) string  { return fmt.Sprintf("10.0.0.%d:80", 2+i) }
 func originAt(i int) string { return fmt.Sprintf("127.0.0.1:%d", 8080+i) }
 
-// load runs the given number of clients for the given duration. Each sends requests to the front
-// one after another, with short pauses.
+// The load helper runs the given number of clients for the given duration. Each client sends GETs
+// to the front, with short pauses. It returns the numbers of all requests and of failed requests.
 func (l *lab) load(clients int, during time.Duration) (asked, failed float64) {
 	var all, bad atomic.Int64
 	var wg sync.WaitGroup

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// newPlainHop is like newPlain, but with two agents. The front forwards each request, with a load
-// limit, to the member's agent, which forwards it to its origin.
+// newPlainHop starts a benchmark setup with two agents. The front forwards each request, with a
+// load limit, to the member's agent, which forwards it to its origin.
 func newPlainHop(tb testing.TB, proof Proof) *plain {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
 		"Content-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))

@@ -16,8 +16,9 @@ import (
 	"backhand/proxy/internal/h2"
 )
 
-// plain is the benchmark setup, all on loopback: a front, one client connection, and a static
-// server that returns the same 1 KiB for every GET. Neither the client nor the server allocates.
+// The plain type is the benchmark setup, all on loopback: a front, one client connection, and a
+// static server that returns the same 1 KiB for every GET. Neither the client nor the server
+// allocates.
 type plain struct {
 	client  net.Conn
 	buf     []byte
@@ -30,7 +31,7 @@ const plainGET = "GET /index.html?a=b HTTP/1.1\r\nHost: www.example.com\r\nUser-
 
 func newPlain(tb testing.TB, done func(*Outcome)) *plain { return newRuled(tb, done, Rules{}) }
 
-// newRuled is like newPlain, but applies the given rules to the route.
+// newRuled starts a benchmark setup with one front, whose route has the given rules.
 func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	body := strings.Repeat("x", 1024)
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
@@ -66,7 +67,8 @@ func newRuled(tb testing.TB, done func(*Outcome), rules Rules) *plain {
 	return newPlainClient(tb, ln.Addr().String())
 }
 
-// newPlainClient connects a client to a front and measures the response length.
+// newPlainClient connects a client to a front. It sends one request to learn the length of the
+// response.
 func newPlainClient(tb testing.TB, front string) *plain {
 	c, err := net.Dial("tcp", front)
 	if err != nil {
@@ -130,8 +132,8 @@ func TestPlainGETAllocatesNothing(t *testing.T) {
 	}
 }
 
-// inHTTP2 opens an HTTP/2 connection and returns a function that sends the same request as p.get on
-// it.
+// The inHTTP2 method opens an HTTP/2 connection to the front, and returns a function that sends the
+// benchmark's GET on that connection.
 func (p *plain) inHTTP2(t *testing.T) (get func()) {
 	c, err := net.Dial("tcp", p.client.RemoteAddr().String())
 	if err != nil {

@@ -33,8 +33,8 @@ func (r slowReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// lateErrorConn delays write errors. The lab's pipes cannot half-close, so without the delay the
-// error of a rejected upload would race with the response.
+// lateErrorConn delays write errors. In-memory connections cannot half-close, so without the delay
+// the write error of a rejected upload would race with the response.
 type lateErrorConn struct{ net.Conn }
 
 func (c lateErrorConn) Write(p []byte) (int, error) {
@@ -54,7 +54,8 @@ type bufferLab struct {
 	busy   atomic.Int64 // for how long the web server worked on the last request
 }
 
-// inBufferLab runs the test over both HTTP versions, and checks that no disk space stays in use.
+// inBufferLab runs the test with HTTP/1.1 and with HTTP/2, and checks that the buffers release all
+// their disk space.
 func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*testing.T, *bufferLab)) {
 	for _, version := range []string{"h1", "h2"} {
 		t.Run(version, func(t *testing.T) {

@@ -59,9 +59,9 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 	}
 }
 
-// respondAfterWarmUp returns a handler that responds normally unless the query has the parameter q.
-// In that case, behavior selects whether it hangs, responds with 503, or responds with the request
-// target followed by text.
+// respondAfterWarmUp returns a handler that responds normally unless the query has the key q. For
+// requests with that key, the parameter behavior selects what the handler does: hang, respond with
+// 503, or respond with the request target followed by the given text.
 func respondAfterWarmUp(behavior, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")

@@ -58,9 +58,9 @@ func TestResponseWithoutEncoderIsUncompressed(t *testing.T) {
 	})
 }
 
-// Long responses (streams, and responses to stalled clients) compete for the memory budget of
-// compression encoders. Ordinary pages must still be compressed, and the long responses must stay
-// intact. Each encoder must be released, however its response ends.
+// Long responses (streamed responses, and responses to stalled clients) compete for the memory
+// budget of compression encoders. Ordinary pages must still be compressed, and the long responses
+// must stay intact. Each encoder must be released, however its response ends.
 func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 	page, long := compressibleText(200), fmt.Sprintf("%x", randomBody(64<<10))
 	server := func(w http.ResponseWriter, r *http.Request) {

@@ -210,7 +210,8 @@ func TestCompressedStreams(t *testing.T) {
 	})
 }
 
-// compressingFront serves a long text over real sockets, where bodies could also be spliced.
+// compressingFront starts a front that compresses the given text, and returns its URL. It uses real
+// sockets, because only there could the proxy splice the body instead of compressing it.
 func compressingFront(t *testing.T, coding, text string) (url string) {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/" {

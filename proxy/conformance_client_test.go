@@ -8,9 +8,10 @@ import (
 	"backhand/proxy"
 )
 
-// Steps that the client performs or observes.
+// The functions in this file are the steps of a conformance test case that the client performs or
+// observes.
 
-// send writes bytes to the front.
+// The send step makes the client write text to the front.
 func send(text string) step {
 	text = wire(text)
 	return func(k *talk) {
@@ -25,12 +26,12 @@ func send(text string) step {
 	}
 }
 
-// reads is a step in which the client reads a complete response and checks it.
+// The reads step makes the client read a complete response, and checks the response.
 func reads(status int, want ...check) step {
 	return func(k *talk) { k.Helper(); k.reads(status, untilClose, want) }
 }
 
-// readsToHEAD is like reads, for the response to a HEAD request, which has no body.
+// The readsToHEAD step reads and checks the response to a HEAD request, which has no body.
 func readsToHEAD(status int, want ...check) step {
 	return func(k *talk) { k.Helper(); k.reads(status, noBody, want) }
 }
@@ -73,12 +74,13 @@ func (k *talk) readHead(status int, otherwise framing) {
 	}
 }
 
-// readsPart waits until the body received so far is want.
+// The readsPart step waits until the response body that the client has received so far equals want.
 func readsPart(want string) step {
 	return func(k *talk) { k.Helper(); k.part(k.response, k.client, want) }
 }
 
-// readsRest waits for the end of the body.
+// The readsRest step waits until the client has received the whole response body, and runs the
+// given checks.
 func readsRest(want ...check) step {
 	return func(k *talk) {
 		k.Helper()
@@ -91,14 +93,14 @@ func readsRest(want ...check) step {
 // a complete response.
 func readsBreak(k *talk) { k.Helper(); k.broken(k.response, k.client) }
 
-// closes waits until the front has closed the connection.
+// The closes step waits until the front has closed the client's connection.
 func closes(k *talk) {
 	k.Helper()
 	_ = k.ended(k.client)
 }
 
-// closesWell is like closes but requires a FIN, because a reset could discard the response (RFC
-// 9112, section 9.6).
+// The closesWell step waits until the front has closed the client's connection with a FIN. A TCP
+// reset fails the test, because it could discard the response (RFC 9112, section 9.6).
 func closesWell(k *talk) {
 	k.Helper()
 	if err := k.ended(k.client); err != io.EOF {
@@ -106,8 +108,8 @@ func closesWell(k *talk) {
 	}
 }
 
-// stays checks that the connection can be reused and that the next request is not mixed up with
-// earlier data.
+// The stays step checks that the client's connection stays open: a further request on it must get
+// the right response.
 func stays(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -127,7 +129,8 @@ func asAnnounced(k *talk) {
 	k.exchange("/on-the-same-connection")
 }
 
-// endsWell is like asAnnounced but does not accept a reset.
+// The endsWell step checks that the connection closes if the last response had "Connection: close",
+// and stays open otherwise. A TCP reset fails the test.
 func endsWell(k *talk) {
 	k.Helper()
 	if slices.Contains(k.response.options("Connection"), "close") {
@@ -140,14 +143,14 @@ func endsWell(k *talk) {
 // halfCloses closes the client's sending side only.
 func halfCloses(k *talk) { _ = k.client.CloseWrite() }
 
-// hangsUp ends the client's connection with a reset.
+// The hangsUp step aborts the client's connection with a TCP reset.
 func hangsUp(k *talk) { k.client.reset() }
 
 // anotherClient opens a new client connection for the following steps.
 func anotherClient(k *talk) { k.Helper(); k.dial() }
 
-// stillNot is like asAnnounced, for tests in which the origin is down. If the connection stays
-// open, the next request must get the given error status.
+// The stillNot step is for tests in which the origin is down. If the last response had "Connection:
+// close", the connection must close. Otherwise a further request must get the given error status.
 func stillNot(status int) step {
 	return func(k *talk) {
 		k.Helper()
@@ -190,7 +193,7 @@ func getsNo2xx(k *talk) {
 	closes(k)
 }
 
-// getsTimeout waits for the end of the connection, or for a 408 before it.
+// The getsTimeout step waits for the client's connection to close, optionally after a 408 response.
 func getsTimeout(k *talk) {
 	k.Helper()
 	k.await(func() bool { return len(k.client.in) > 0 || k.client.err != nil })
@@ -212,12 +215,13 @@ func byBytes(text string) step {
 	}
 }
 
-// listens waits for the client to receive text after a 101 response.
+// The listens step waits until the client receives the given text on an upgraded connection.
 func listens(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.client, text) }
 }
 
-// with returns a step that applies change to the front's site configuration.
+// The with helper returns a step that modifies the front's site configuration by calling the given
+// function.
 func with(change func(*proxy.Site)) step {
 	return func(k *talk) {
 		s := k.site
@@ -226,5 +230,5 @@ func with(change func(*proxy.Site)) step {
 	}
 }
 
-// restores resets the site configuration after a step has changed it.
+// The restores step resets the site configuration after a step has changed it.
 func restores(k *talk) { k.handler.SetSite(&k.site) }

@@ -335,7 +335,8 @@ var desyncRows = []row{
 	}},
 }
 
-// long generates a text of n bytes, passes it to f, and runs the step that f returns.
+// The long helper generates a text of n bytes, passes the text to f, and runs the step that f
+// returns.
 func long(n int, f func(text string) step) step {
 	return func(k *talk) { k.Helper(); f(bytesOf(n))(k) }
 }

@@ -109,7 +109,7 @@ var contextRows = []row{
 
 const expects = "POST / HTTP/1.1↵Host: a↵Expect: 100-continue↵Content-Length: 5↵↵"
 
-// Status codes: RFC 9110, section 15.
+// statusRows tests the handling of status codes (RFC 9110, section 15).
 var statusRows = []row{
 	{"9110-15 unknown status codes pass", steps{returns("HTTP/1.1 299 Odd↵Content-Length: 3↵↵odd", 299, content("odd"))}},
 	{"9110-15 unknown 4xx codes pass", steps{returns("HTTP/1.1 499 Odd↵Content-Length: 3↵↵odd", 499, content("odd"))}},

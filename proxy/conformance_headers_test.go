@@ -2,7 +2,7 @@ package proxy_test
 
 import "strings"
 
-// Header forwarding: RFC 9110, sections 5 and 6.
+// fieldRows tests how headers are forwarded (RFC 9110, sections 5 and 6).
 var fieldRows = []row{
 	{"9110-5.1 unknown headers pass in requests", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X-New: 1↵9!#$%&'*+-.^_`|~: 2↵↵", "GET / HTTP/1.1",
@@ -140,7 +140,8 @@ func onlyTrailer(name string) check {
 	}}
 }
 
-// Hop-by-hop headers and internal headers between agents: RFC 9110, section 7.6.1.
+// connectionFieldRows tests hop-by-hop headers (RFC 9110, section 7.6.1) and the internal headers
+// that agents send to each other.
 var connectionFieldRows = []row{
 	{"9110-7.6.1 Connection and the headers that it names are removed from requests", steps{
 		forwards("GET / HTTP/1.1↵Host: a↵X-Own: 1↵Connection: keep-alive, x-OWN↵X-Other: 2↵x-own: 3↵↵", "GET / HTTP/1.1",

@@ -15,7 +15,7 @@ type check struct {
 	holds func(*message) (got any, ok bool)
 }
 
-// holds runs the checks on m.
+// The holds method fails the test unless the message m passes all the given checks.
 func (k *talk) holds(m *message, want []check) {
 	k.Helper()
 	for _, c := range want {
@@ -25,13 +25,14 @@ func (k *talk) holds(m *message, want []check) {
 	}
 }
 
-// has checks that the message contains the given header lines in this order, and no other lines
-// with the same names.
+// The has helper checks that a message contains the given header lines in this order, and no other
+// lines with the same names.
 func has(lines ...string) check {
 	return hasIn("the fields", lines, func(m *message) []field { return m.fields }, false)
 }
 
-// hasTrailers is like has, but checks the trailers instead of the headers.
+// hasTrailers checks that a message has the given trailer lines in this order, and no other
+// trailers with the same names.
 func hasTrailers(lines ...string) check {
 	return hasIn("the trailers", lines, func(m *message) []field { return m.trailers }, true)
 }
@@ -64,19 +65,20 @@ func hasNo(names ...string) check {
 	}}
 }
 
-// content checks the decoded body.
+// The content helper checks that a message's decoded body equals want.
 func content(want string) check {
 	return check{true, fmt.Sprintf("the content %q", cut(want)), func(m *message) (any, bool) {
 		return cut(string(m.body)), string(m.body) == want
 	}}
 }
 
-// starts checks the start line.
+// The starts helper checks a message's request line or status line.
 func starts(want string) check {
 	return check{false, fmt.Sprintf("the first line %q", want), func(m *message) (any, bool) { return m.start, m.start == want }}
 }
 
-// framed checks how the body is delimited.
+// The framed helper checks how the end of a message's body is marked, for example by a length or by
+// chunks.
 func framed(want framing) check {
 	return check{false, fmt.Sprintf("framing %d", want), func(m *message) (any, bool) { return m.kind, m.kind == want }}
 }
@@ -166,7 +168,7 @@ func lawsOfBoth(m *message) (broken []string) {
 	return broken
 }
 
-// lists checks that the named header is a list of the given elements, ignoring case.
+// The lists helper checks that the named header is a list of the given elements, ignoring case.
 func lists(name string, elements ...string) check {
 	return check{false, fmt.Sprintf("%s %q", name, elements), func(m *message) (any, bool) {
 		got := m.options(name)
@@ -182,7 +184,7 @@ func viaIs(want string) check {
 	}}
 }
 
-// dated checks for a single, current Date header.
+// The dated check requires a message to have exactly one Date header, with the current time.
 var dated = check{false, "a Date", func(m *message) (any, bool) {
 	got := m.values("Date")
 	if len(got) != 1 {

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delivered waits until the peer's kernel has received everything written to c.
+// The delivered helper waits until the peer's kernel has received everything written to c.
 func delivered(c *net.TCPConn) {
 	raw, err := c.SyscallConn()
 	if err != nil {

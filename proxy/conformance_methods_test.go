@@ -2,7 +2,8 @@ package proxy_test
 
 import "strings"
 
-// Representations: RFC 9110, section 8, and the rules for intermediaries in sections 11 to 14.
+// representationRows tests representations (RFC 9110, section 8) and the rules for intermediaries
+// in sections 11 to 14.
 var representationRows = []row{
 	{"9110-8.3 Content-Type passes", steps{
 		returns("HTTP/1.1 200 OK↵Content-Type: Text/HTML;Charset=\"utf-8\"↵Content-Length: 0↵↵", 200,
@@ -90,7 +91,7 @@ var representationRows = []row{
 	}},
 }
 
-// Methods: RFC 9110, section 9.
+// methodRows tests request methods (RFC 9110, section 9).
 var methodRows = []row{
 	{"9110-9.1 unknown methods pass", steps{forwards("BREW /pot HTTP/1.1↵Host: a↵↵", "BREW /pot HTTP/1.1")}},
 	{"9110-9.1 methods are case-sensitive", steps{forwards("get / HTTP/1.1↵Host: a↵↵", "get / HTTP/1.1")}},
@@ -184,7 +185,7 @@ var methodRows = []row{
 	}},
 }
 
-// lacks checks that the body does not contain text.
+// The lacks helper checks that the body does not contain text.
 func lacks(text string) check {
 	return check{true, "nothing of " + text, func(m *message) (any, bool) { return m.body, !strings.Contains(string(m.body), text) }}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// mended lists malformed but unambiguous responses. The client receives a normalized response, and
-// the origin connection is not reused.
+// The mended table lists malformed but unambiguous responses. The client must receive a normalized
+// response, and the origin connection must not be reused.
 var mended = []struct {
 	name   string
 	text   string

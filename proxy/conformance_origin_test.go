@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// Steps that the origin performs or observes.
+// The functions in this file are the steps of a conformance test case that the origin performs or
+// observes.
 
-// sees waits for request headers on any origin connection. It also waits for the body if a check
-// needs the body or trailers.
+// The sees step waits until the origin receives request headers on any connection. It also waits
+// for the body if one of the given checks needs the body or trailers.
 func sees(start string, want ...check) step {
 	return func(k *talk) {
 		k.Helper()
@@ -30,12 +31,13 @@ func sees(start string, want ...check) step {
 	}
 }
 
-// seesPart waits until the body received so far is want.
+// The seesPart step waits until the request body that the origin has received so far equals want.
 func seesPart(want string) step {
 	return func(k *talk) { k.Helper(); k.part(k.request, k.server, want) }
 }
 
-// seesRest waits for the end of the body.
+// The seesRest step waits until the origin has received the whole request body, and runs the given
+// checks.
 func seesRest(want ...check) step {
 	return func(k *talk) {
 		k.Helper()
@@ -44,14 +46,14 @@ func seesRest(want ...check) step {
 	}
 }
 
-// seesBreak waits for the connection to close before the request is complete.
+// The seesBreak step waits for the origin's connection to close before the request is complete.
 func seesBreak(k *talk) { k.Helper(); k.broken(k.request, k.server) }
 
-// seesEnd waits for the end of the connection.
+// The seesEnd step waits for the front to close its connection to the origin.
 func seesEnd(k *talk) { k.Helper(); _ = k.ended(k.server) }
 
-// forgets makes the origin discard the rest of the request. Either the request must be completed or
-// the connection must close.
+// The forgets step makes the origin discard the rest of the request. Either the request must be
+// completed or the connection must close.
 func forgets(k *talk) {
 	k.Helper()
 	if !k.await(func() bool {
@@ -71,7 +73,7 @@ func forgets(k *talk) {
 // of the test case, the connection must have closed without the request being completed.
 func seesNothingWhole(k *talk) { k.broke = true }
 
-// answers makes the origin write text on the connection of the last request.
+// The answers step makes the origin write text on the connection of the last request.
 func answers(text string) step {
 	text = wire(text)
 	return func(k *talk) { k.server.put(text) }
@@ -101,7 +103,7 @@ func answersInBackground(text string) step {
 	return func(k *talk) { k.server.putLater(wire(text), func() {}) }
 }
 
-// answersAndCloses writes text and closes the connection.
+// The answersAndCloses step makes the origin write the given text and close the connection.
 func answersAndCloses(text string) step {
 	return func(k *talk) {
 		s := k.server
@@ -123,7 +125,7 @@ func answersWithoutEnd(head string) step {
 	}
 }
 
-// hears waits for the origin to receive text after a 101 response.
+// The hears step waits until the origin receives the given text on an upgraded connection.
 func hears(text string) step {
 	return func(k *talk) { k.Helper(); k.raw(k.server, text) }
 }
@@ -131,19 +133,20 @@ func hears(text string) step {
 // originCloses makes the origin close the connection on which it received the last request.
 func originCloses(k *talk) { _ = k.server.Close() }
 
-// originResets is like originCloses but resets the connection.
+// The originResets step makes the origin abort the connection of the last request with a TCP reset.
 func originResets(k *talk) { k.server.reset() }
 
 // originIsGone makes the origin refuse new connections.
 func originIsGone(k *talk) { _ = k.origin.Close(); k.gone = true }
 
-// remember saves the current connections and messages, so that a later step can restore them or
-// compare with them.
+// The remember step saves the current connections and messages. Later steps can restore this state
+// or compare against it.
 func remember(k *talk) { k.remembered = k.topic }
 
 func back(k *talk) { k.topic = k.remembered }
 
-// anotherConnection checks that the request did not arrive on the remembered connection.
+// anotherConnection checks that the last request did not reach the origin on the connection that
+// the remember step saved.
 func anotherConnection(k *talk) {
 	k.Helper()
 	if k.server == k.remembered.server {
@@ -151,7 +154,8 @@ func anotherConnection(k *talk) {
 	}
 }
 
-// sameConnection checks that the request arrived on the remembered connection.
+// sameConnection checks that the last request reached the origin on the connection that the
+// remember step saved.
 func sameConnection(k *talk) {
 	k.Helper()
 	if k.server != k.remembered.server {
@@ -159,9 +163,9 @@ func sameConnection(k *talk) {
 	}
 }
 
-// Compound steps.
+// The steps below are built from several simpler steps.
 
-// all combines several steps into one.
+// The all helper combines several steps into one.
 func all(list ...step) step {
 	return func(k *talk) {
 		k.Helper()
@@ -173,27 +177,28 @@ func all(list ...step) step {
 
 const ok = "HTTP/1.1 200 OK↵Content-Length: 2↵↵ok"
 
-// forwards sends a request and checks what the origin receives.
+// The forwards step makes the client send a request, and checks what the origin receives.
 func forwards(request, start string, want ...check) step {
 	return all(send(request), sees(start, want...), answers(ok), reads(200, content("ok")), stays)
 }
 
-// returns has the origin respond to a GET and checks what the client receives.
+// The returns step makes the origin answer a GET with the given response, and checks what the
+// client receives.
 func returns(response string, status int, want ...check) step {
 	return all(asks, answers(response), reads(status, want...), stays)
 }
 
-// asks is a step in which the client sends GET / and the origin receives it.
+// In the asks step, the client sends GET / and the origin receives that request.
 var asks = all(send("GET / HTTP/1.1↵Host: a↵↵"), sees("GET / HTTP/1.1"))
 
-// refuses sends a request that the front must reject without forwarding anything. The client must
-// receive the given status, and then the connection must close.
+// The refuses step sends a request that the front must reject without forwarding anything. The
+// client must receive the given status, and then the connection must close.
 func refuses(status int, request string) step {
 	return all(send(request), reads(status, has("Connection: close")), closes)
 }
 
-// distrusts makes the origin answer a GET with the given invalid response. The client must get 502
-// instead, and the front must close the origin connection.
+// The distrusts step makes the origin answer a GET with the given invalid response. The client must
+// get 502 instead, and the front must close the origin connection.
 func distrusts(response string) step {
 	return all(asks, answers(response), reads(502), seesEnd, asAnnounced)
 }

@@ -6,7 +6,8 @@ import (
 	"backhand/proxy"
 )
 
-// Routing, Via, Max-Forwards, transformations and upgrades: RFC 9110, sections 4 and 7.
+// routingRows tests routing, Via, Max-Forwards, transformations and upgrades (RFC 9110, sections 4
+// and 7).
 var routingRows = []row{
 	{"9110-4.1 a target of 8000 bytes passes", steps{
 		forwards("GET /"+strings.Repeat("a", 8000)+" HTTP/1.1↵Host: a↵↵", "GET /"+strings.Repeat("a", 8000)+" HTTP/1.1"),

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// conformance returns all conformance cases.
+// The conformance helper returns all conformance cases.
 func conformance() []row {
 	return slices.Concat(
 		fieldRows, connectionFieldRows, routingRows, upgradeRows, representationRows, methodRows, contextRows, statusRows,
@@ -28,8 +28,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// sections lists the RFC sections whose requirements apply to a proxy, either when it forwards
-// messages or when it generates responses.
+// The sections variable lists the RFC sections whose requirements apply to a proxy, either when it
+// forwards messages or when it generates responses.
 var sections = strings.Fields(`
 	9110-5.1 9110-5.3 9110-5.4 9110-5.5 9110-5.6.1 9110-6.5.1 9110-6.5.2 9110-6.6.1 9110-6.6.2
 	9110-7.1 9110-7.2 9110-7.4 9110-7.5 9110-7.6 9110-7.6.1 9110-7.6.2 9110-7.6.3 9110-7.7 9110-7.8

@@ -31,7 +31,7 @@ type steps []step
 // step is one action or observation of the client or the origin. Steps run in order.
 type step func(*talk)
 
-// talk is the state of a running conformance test case.
+// The talk type is the state of a running conformance test case.
 type talk struct {
 	*testing.T
 	*ledger
@@ -45,7 +45,7 @@ type talk struct {
 	remembered topic
 }
 
-// topic holds the current connections and messages.
+// The topic type holds the connections and messages to which the next step of a test case applies.
 type topic struct {
 	client   *stream
 	old      bool     // the client speaks HTTP/1.0
@@ -54,12 +54,13 @@ type topic struct {
 	response *message // the last one that the client received
 }
 
-// self is the front's node ID. In Via headers, the front appears as the pseudonym below.
+// The self variable is the front's node ID. The constant pseudonym is the front's name in Via
+// headers.
 var self = node.ID{0xfe, 0xed, 0xfa, 0xce}
 
 const pseudonym = "backhand-feedface"
 
-// run executes the steps.
+// The run method executes the steps of the test case.
 func (r *row) run(t *testing.T) {
 	k := &talk{T: t, ledger: newLedger()}
 	k.start()
@@ -162,7 +163,7 @@ func (k *talk) nothingElse() {
 	}
 }
 
-// brokeOff checks that s received an incomplete request and was then closed.
+// brokeOff checks that the connection s received an incomplete request and was then closed.
 func (k *talk) brokeOff(s *stream) {
 	k.Helper()
 	if !k.await(func() bool { return s.err != nil }) {
@@ -192,8 +193,9 @@ func (k *talk) exchange(path string) {
 	reads(200, content(path))(k)
 }
 
-// take waits until one of the streams has received complete headers, and consumes them. If several
-// streams have, it picks the one whose first line begins with the string start.
+// The take method waits until one of the given connections has received a complete header section,
+// and consumes that section. If several connections have one, it picks the message whose first line
+// begins with the parameter start.
 func (k *talk) take(from func() []*stream, start string) (m *message, s *stream) {
 	k.Helper()
 	var err error
@@ -216,7 +218,8 @@ func (k *talk) take(from func() []*stream, start string) (m *message, s *stream)
 	return m, s
 }
 
-// there describes the unconsumed data of all streams, for use in failure messages.
+// The there method formats the data that each connection has received but no step has consumed, for
+// use in failure messages.
 func (k *talk) there() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -231,7 +234,8 @@ func (k *talk) there() string {
 	return text
 }
 
-// rest waits for the complete body of m and consumes it.
+// The rest method waits until the connection s has received the whole body of the message m, and
+// consumes the body.
 func (k *talk) rest(m *message, s *stream) {
 	k.Helper()
 	var done bool
@@ -249,7 +253,7 @@ func (k *talk) rest(m *message, s *stream) {
 	}
 }
 
-// part waits until the body received so far is want.
+// The part method waits until the body of the message m, as received so far, equals want.
 func (k *talk) part(m *message, s *stream, want string) {
 	k.Helper()
 	var err error
@@ -262,7 +266,7 @@ func (k *talk) part(m *message, s *stream, want string) {
 	}
 }
 
-// broken waits for the connection to close before m is complete.
+// The broken method waits for the connection s to close before the message m is complete.
 func (k *talk) broken(m *message, s *stream) {
 	k.Helper()
 	var done bool
@@ -275,7 +279,7 @@ func (k *talk) broken(m *message, s *stream) {
 	s.in = nil
 }
 
-// ended waits for the connection to close without further data.
+// The ended method waits for the connection to close without further data.
 func (k *talk) ended(s *stream) error {
 	k.Helper()
 	if !k.await(func() bool { return s.err != nil }) {
@@ -287,7 +291,8 @@ func (k *talk) ended(s *stream) error {
 	return s.err
 }
 
-// raw waits until s has received the bytes in want, and consumes them.
+// The raw method waits until the connection s has received exactly the text want, and consumes that
+// text.
 func (k *talk) raw(s *stream, want string) {
 	k.Helper()
 	if !k.await(func() bool {

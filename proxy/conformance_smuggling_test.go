@@ -5,12 +5,13 @@ import (
 	"strings"
 )
 
-// smuggle is a request that is appended to each message that must be rejected. If the front wrongly
-// parses it, the origin or the client sees an extra message.
+// The smuggle constant is a request that is appended to each message that must be rejected. If the
+// front wrongly parses the appended request, the origin or the client sees an extra message.
 const smuggle = "GET /evil HTTP/1.1↵Host: evil↵↵"
 
-// smugglingRows returns messages that HTTP parsers disagree on. No part of them may be forwarded.
-// Package h1 tests many more at the parser level; these run over sockets.
+// smugglingRows returns test cases with messages that HTTP parsers disagree on. No part of such a
+// message may be forwarded. These cases run over sockets; package h1 tests many more on the parser
+// alone.
 func smugglingRows() (rows []row) {
 	for _, r := range refusals {
 		rows = append(rows, row{r.name, steps{refuses(r.status, r.text+smuggle)}})
@@ -49,7 +50,7 @@ type verdict struct {
 
 const post = "POST / HTTP/1.1↵Host: a↵"
 
-// refusals are requests that are rejected before anything is forwarded.
+// The refusals table lists requests that the front must reject before it forwards anything.
 var refusals = []verdict{
 	{"9112-2.2 a request line that ends in a bare LF", 400, "GET / HTTP/1.1\nHost: a↵↵"},
 	{"9112-2.2 a header that ends in a bare LF", 400, "GET / HTTP/1.1↵Host: a\n↵"},
@@ -173,8 +174,8 @@ var refusals = []verdict{
 	{"9112-6.3 a bad length with GET", 400, "GET / HTTP/1.1↵Host: a↵Content-Length: x↵↵hello"},
 }
 
-// spoiled lists malformed chunked request bodies. The client must get 400, and the origin must not
-// receive a complete request.
+// The spoiled table lists malformed chunked request bodies. The client must get 400, and the origin
+// must not receive a complete request.
 var spoiled = []verdict{
 	{name: "9112-7.1 a non-numeric size", text: "x↵hello↵0↵↵"},
 	{name: "9112-7.1 an empty size", text: "↵hello↵0↵↵"},
@@ -213,8 +214,8 @@ var spoiled = []verdict{
 	{name: "9112-7.1.2 a trailer that ends in a bare LF", text: "5↵hello↵0↵X: 1\n↵"},
 }
 
-// distrusted are ambiguous responses, which the front replaces with 502 (RFC 9112, section 11.1).
-// See mendedRows for malformed but unambiguous ones.
+// The distrusted table lists ambiguous responses, which the front must replace with 502 (RFC 9112,
+// section 11.1). See mendedRows for responses that are malformed but unambiguous.
 var distrusted = []verdict{
 	{name: "9112-2.2 a response header line of only spaces", text: "HTTP/1.1 200 OK↵X: 1↵ ↵Content-Length: 0↵↵"},
 	{name: "9112-2.3 a response of a protocol that is not HTTP", text: "SSH-2.0-OpenSSH_9.2↵"},

@@ -1,7 +1,7 @@
 package proxy_test
 
-// Versions, start lines and targets: RFC 9112, sections 2 to 5. See conformance_smuggling_test.go
-// for rejected messages.
+// lineRows tests HTTP versions, start lines and request targets (RFC 9112, sections 2 to 5). See
+// conformance_smuggling_test.go for rejected messages.
 var lineRows = []row{
 	{"9112-2.2 an empty line before a request is skipped", steps{forwards("↵GET / HTTP/1.1↵Host: a↵↵", "GET / HTTP/1.1")}},
 	{"9112-2.2 an empty line after a body is skipped", steps{
@@ -68,7 +68,7 @@ var lineRows = []row{
 	{"9112-4 an absent reason gets its space at least", steps{returns("HTTP/1.1 200↵Content-Length: 0↵↵", 200)}},
 }
 
-// Bodies: RFC 9112, sections 6 to 8.
+// bodyRows tests message bodies (RFC 9112, sections 6 to 8).
 var bodyRows = []row{
 	{"9112-6.1 a chunked request stays chunked", steps{
 		forwards("POST / HTTP/1.1↵Host: a↵Transfer-Encoding: CHUNKed↵↵5↵hello↵0↵↵", "POST / HTTP/1.1", content("hello")),

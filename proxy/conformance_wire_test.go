@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// patience is the timeout for events that should happen at once. It is generous, to allow for a
-// busy machine.
+// The patience constant is the timeout for events that should happen at once. It is generous, to
+// allow for a busy machine.
 const patience = 10 * time.Second
 
 // ledger guards the received data of all connections of a test case with one lock, so that the test
@@ -70,7 +70,7 @@ func (l *ledger) stream(c net.Conn, name string) *stream {
 	return &stream{TCPConn: c.(*net.TCPConn), l: l, name: name}
 }
 
-// record buffers all incoming data.
+// The record method appends all incoming data to s.in until a read fails.
 func (s *stream) record() {
 	buf := make([]byte, 32<<10)
 	for {
@@ -85,14 +85,15 @@ func (s *stream) record() {
 	}
 }
 
-// put writes text. It ignores write errors, which later reads reveal.
+// The put method writes text to the connection. It ignores write errors, because later reads reveal
+// them.
 func (s *stream) put(text string) {
 	_ = s.SetWriteDeadline(time.Now().Add(patience))
 	_, _ = io.WriteString(s, text)
 }
 
-// putLater writes in the background, for data that the peer may read late or never. Later writes
-// are ordered after it.
+// putLater writes text in the background, because the peer may read it late or never. Later writes
+// wait until this one has ended.
 func (s *stream) putLater(text string, then func()) {
 	before, done := s.busy, make(chan struct{})
 	s.busy = done
@@ -106,7 +107,7 @@ func (s *stream) putLater(text string, then func()) {
 	}()
 }
 
-// written waits for the background write to end.
+// The written method waits until the background write that putLater started has ended.
 func (s *stream) written() {
 	if s.busy != nil {
 		<-s.busy
@@ -170,7 +171,7 @@ type message struct {
 
 type field struct{ name, value string }
 
-// framing is how the end of a message is found.
+// The framing type says how the end of a message's body is marked.
 type framing int
 
 const (
@@ -180,7 +181,7 @@ const (
 	untilClose
 )
 
-// values returns the values of all header lines in list that have the given name.
+// The values helper returns the values of all header lines in list that have the given name.
 func values(list []field, name string) (out []string) {
 	for _, f := range list {
 		if strings.EqualFold(f.name, name) {
@@ -192,7 +193,8 @@ func values(list []field, name string) (out []string) {
 
 func (m *message) values(name string) []string { return values(m.fields, name) }
 
-// options splits the named header into its comma-separated tokens and returns them in lower case.
+// The options method splits the named header into its comma-separated tokens and returns them in
+// lower case.
 func (m *message) options(name string) (out []string) {
 	for e := range strings.SplitSeq(strings.Join(m.values(name), ","), ",") {
 		if e = strings.ToLower(strings.TrimSpace(e)); e != "" {
@@ -215,8 +217,8 @@ func (m *message) status() int {
 
 const headEnd = "\r\n\r\n"
 
-// parseHead parses the header section at the start of b. It is very strict, because the front wrote
-// all of it. n is 0 if the section is incomplete.
+// parseHead parses the header section at the start of b. It is very strict, because it parses only
+// the front's output. The result n is 0 if the section is incomplete.
 func parseHead(b []byte) (m *message, n int, err error) {
 	before, _, ok := bytes.Cut(b, []byte(headEnd))
 	if !ok {
@@ -245,7 +247,8 @@ func parseFields(lines []string) (out []field, err error) {
 	return out, nil
 }
 
-// frame finds out where the body ends (RFC 9112, section 6.3).
+// The frame method determines from the headers how the end of the body is marked (RFC 9112, section
+// 6.3).
 func (m *message) frame(otherwise framing) error {
 	coding, length := m.values("Transfer-Encoding"), m.values("Content-Length")
 	switch {
@@ -283,7 +286,8 @@ func (m *message) read(b []byte, ended error) (used int, done bool, err error) {
 	return 0, true, nil
 }
 
-// readChunks resumes after the last complete chunk.
+// readChunks decodes a chunked body in b. Each call continues after the last chunk that earlier
+// calls decoded.
 func (m *message) readChunks(b []byte) (used int, done bool, err error) {
 	for {
 		line, more, ok := bytes.Cut(b[m.at:], crlf)

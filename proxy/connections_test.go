@@ -14,7 +14,7 @@ import (
 
 // fullRoom starts a front that is at its connection limit for clients: of eight slots, one is
 // reserved for other agents and seven are in use. It returns the front and the seven client
-// connections. Each client has written the string in the parameter sent.
+// connections. The second argument is the text that each client writes after connecting.
 func fullRoom(l *lab, sent string) (*Handler, []net.Conn) {
 	l.addPhysical("web", "app", "http://10.0.0.9:80")
 	l.serve("10.0.0.9:80", named("app"))
@@ -107,7 +107,8 @@ func TestConnectionLimitFromResources(t *testing.T) {
 	}
 }
 
-// frontAndMember starts a front with the given site and one member agent for the origin at ownAddr.
+// frontAndMember starts a front with the given site, and a member's agent that forwards to the
+// origin at ownAddr.
 func (l *lab) frontAndMember(front *Site, reach Reach) *Handler {
 	l.addNode("front", frontAddr).Interval = time.Hour
 	l.addNode("member", agentAt(0), "web").Interval = time.Hour

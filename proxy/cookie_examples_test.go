@@ -20,7 +20,7 @@ const appKey = "correct-horse-battery-staple"
 
 func appCookie() *proxy.Cookie { return proxy.NewCookie("athena", []byte(appKey)) }
 
-// documented returns the line of example code that creates a routing cookie in the given
+// The documented helper returns the line of example code that creates a routing cookie in the given
 // programming language.
 func documented(t *testing.T, language string) string {
 	t.Helper()

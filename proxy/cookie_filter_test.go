@@ -19,7 +19,7 @@ import (
 )
 
 // withEchoes starts a front whose farm web has the members app1 and app2, which both echo the
-// request. The balancing chain picks app2.
+// request. Without a routing cookie, requests go to app2.
 func withEchoes(l *lab) *Handler {
 	l.addNode("front", frontAddr)
 	for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
@@ -81,7 +81,7 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 	})
 }
 
-// Removing the cookie leaves no stray separators.
+// Removing the routing cookie from a Cookie header must leave no stray separators.
 func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 	x := &exchange{}
 	x.site = newSite(&Site{Cookie: testCookie()})
@@ -200,7 +200,8 @@ func TestCookieInHTTP2(t *testing.T) {
 	})
 }
 
-// An upgrade request is routed by its cookie and filtered like any other.
+// A routing cookie must select the member for an upgrade request, and be removed from its headers,
+// as for any other request.
 func TestCookieOfAnUpgrade(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

@@ -12,7 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// wants returns a signed routing cookie value with the given action and target, valid for an hour.
+// The wants helper returns a signed routing cookie value with the given action and target, valid
+// for an hour.
 func wants(do, target string) string { return saidBy(testCookie(), do, target) }
 
 func saidBy(c *Cookie, do, target string) string {
@@ -24,8 +25,8 @@ func saidBy(c *Cookie, do, target string) string {
 	return v
 }
 
-// carries returns a Cookie header that has a routing cookie for each value, surrounded by unrelated
-// cookies.
+// The carries helper returns a Cookie header that has a routing cookie for each value, surrounded
+// by unrelated cookies.
 func carries(values ...string) string {
 	f := "Cookie: a=1"
 	for _, v := range values {
@@ -80,7 +81,7 @@ func (tc *cookieCase) check(t *testing.T, l *lab) {
 	}
 }
 
-// app1Is returns a map of member states in which app1 has the state s.
+// app1Is returns a map of member states in which the member app1 has the state s.
 func app1Is(s node.Standing) map[string]node.Standing { return map[string]node.Standing{"app1": s} }
 
 const memberTakesNone = `A cookie pins this request to a member of farm "web" that is unavailable.`
@@ -189,7 +190,8 @@ func TestCookiesThatNameAFarm(t *testing.T) {
 	})
 }
 
-// The first valid cookie wins, and at most eight are examined.
+// If a request has several routing cookies, the first valid one is used. At most eight are
+// examined.
 func TestSeveralCookies(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -241,8 +243,8 @@ func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	})
 }
 
-// If the connection to the member named in a cookie fails, a "stick" cookie allows no other member.
-// A "stay" cookie lets the request be retried on other members.
+// If the connection to the member named in a routing cookie fails, the cookie's action decides what
+// happens. With "stick" the request fails, and with "stay" it is retried on other members.
 func TestCookiesAndConnectionsThatFail(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l)
@@ -273,7 +275,8 @@ func TestCookiesAndConnectionsThatFail(t *testing.T) {
 	})
 }
 
-// A status listed in retry_on is returned to the client if the cookie allows no other member.
+// If a routing cookie restricts a request to one member, that member's response must reach the
+// client even if its status is listed in retry_on.
 func TestCookiesAndRetries(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		withFarms(l, func(s *Site) {
@@ -297,7 +300,7 @@ func TestCookiesAndRetries(t *testing.T) {
 }
 
 // A draining node still gets requests whose cookie names it. A node whose heartbeats are missing
-// gets them only if the cookie's action is "stick".
+// gets such requests only if the cookie's action is "stick".
 func TestCookiesThatNameNodes(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")

@@ -16,7 +16,8 @@ import (
 	"backhand/candidacy"
 )
 
-// A client returns to the same member as long as that member is available.
+// With a session cookie, a client's requests must go to the same member as long as that member is
+// available.
 func TestSessionCookie(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -72,7 +73,8 @@ func TestNoSessionCookieWithoutAMember(t *testing.T) {
 	})
 }
 
-// given returns the names of the cookies that a response sets, and the last cookie.
+// The given helper returns the names of all cookies that a response sets, and the last of those
+// cookies.
 func given(res *http.Response) (names []string, last *http.Cookie) {
 	for _, c := range res.Cookies() {
 		names, last = append(names, c.Name), c
@@ -80,7 +82,8 @@ func given(res *http.Response) (names []string, last *http.Cookie) {
 	return names, last
 }
 
-// The session cookie is set over a hop, for both HTTP versions, alongside the origin's cookies.
+// The session cookie must also be set if the request passes through two agents, in HTTP/1.1 and
+// HTTP/2. The origin's own cookies must be kept.
 func TestSessionCookieOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -210,7 +213,8 @@ func (p phpLike) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s", p.name, session)
 }
 
-// visitor simulates a browser's cookie jar: the last cookie with a given name wins.
+// The visitor type simulates a browser with a cookie jar. A new cookie replaces an older one with
+// the same name.
 type visitor struct {
 	l   *lab
 	jar map[string]string
@@ -238,7 +242,7 @@ func (v *visitor) get(path string) (host, session string) {
 	return host, session
 }
 
-// Each visitor must get a separate application session and stay on one member. This must hold for
+// Each browser must get a separate application session and stay on one member. This must hold for
 // any name of the proxy's cookie, and whichever response arrives first.
 func TestClientsDoNotShareASession(t *testing.T) {
 	for _, row := range []struct{ cookie, chain string }{
@@ -294,7 +298,8 @@ func TestClientsDoNotShareASession(t *testing.T) {
 }
 
 // Older agents stored the member in a cookie with the name of PHP's session cookie, so clients of
-// one member shared a PHP session. Clients that still hold such a cookie must stop sharing it.
+// one member shared a PHP session. Clients that still hold such a cookie must get separate
+// sessions.
 func TestASharedSessionEnds(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
@@ -322,9 +327,9 @@ func TestASharedSessionEnds(t *testing.T) {
 	})
 }
 
-// If the proxy's cookie has the name of an application's session cookie, it is removed before the
-// request reaches the application. This also holds with two agents, and next to a routing cookie.
-// Other cookies are unchanged.
+// If the proxy's cookie has the name of an application's session cookie, the proxy must remove its
+// cookie from the request. This also holds with two agents, and if the request has a routing cookie
+// too. Other cookies are unchanged.
 func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"addSession PHPSESSID"})
 	if errs != nil {

@@ -21,7 +21,7 @@ const (
 // testCookie returns a Cookie with a current and an older key.
 func testCookie() *Cookie { return NewCookie("athena", []byte(cookieKey), []byte(olderKey)) }
 
-// cookieTime is when the test cookies are verified, and cookieUntil when they expire.
+// The tests verify cookies at cookieTime. The cookies expire at cookieUntil.
 var cookieTime, cookieUntil = time.Unix(1_790_000_000, 0), time.Unix(1_790_003_600, 0)
 
 // Signed cookie values must match those computed independently with Python's hmac and urllib.parse.
@@ -108,8 +108,8 @@ func TestInvalidCookies(t *testing.T) {
 	}
 }
 
-// Verify returns the instruction of an expired cookie along with the error, but not that of a
-// forged cookie.
+// For an expired cookie, Verify must return the cookie's routing instruction along with the error.
+// For a forged cookie, it must return no instruction.
 func TestExpiredCookieReturnsItsInstruction(t *testing.T) {
 	in, err := testCookie().Verify(signedText(cookieKey, "v1.farm.1789999999.gold"), cookieTime)
 	if in != (Instruction{Move, "gold", time.Unix(1_789_999_999, 0)}) || err == nil || err.Error() != "ignored: expired" {
@@ -149,7 +149,8 @@ func TestCookieKeepsItsKeysOutOfLogs(t *testing.T) {
 	}
 }
 
-// A signed instruction verifies unchanged with either configured key, and with no other key.
+// A signed routing cookie must verify with either configured key and yield its original contents.
+// It must not verify with any other key.
 func TestSignedCookiesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := Instruction{

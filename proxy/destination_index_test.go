@@ -22,7 +22,8 @@ func (v *countingValues) AppendHeader(dst []string, _ string) []string {
 	return dst
 }
 
-// rewriteWork measures the cost of a site with many rewrites to one directory.
+// rewriteWork holds the measured costs of a site in which many routes rewrite to the same path
+// prefix.
 type rewriteWork struct {
 	lookups     int // route lookups per request
 	allocations int // per request

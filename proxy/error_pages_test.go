@@ -86,7 +86,8 @@ func TestErrorPages(t *testing.T) {
 			{request("GET", "/intercept?status=503"), 503, "site 5xx", "Retry-After: 7"},
 			{request("HEAD", "/intercept?status=500"), 500, "", "Content-Length: 8"},
 			{request("GET", "/intercept?status=501&endless=1"), 501, "site 5xx", "Set-Cookie: a=b"},
-			// With two agents, the member's agent times out first and responds itself.
+			// With two agents, the member's agent times out before the front does, and generates
+			// the 504.
 			{request("GET", "/hang"), 504, "site 504", ""},
 		} {
 			r := l.send(tc.request)

@@ -230,7 +230,8 @@ func TestSlowHeadersAfterABodyAreLoggedIntact(t *testing.T) {
 	})
 }
 
-// answering responds to every request with the same bytes and counts the requests.
+// The answering helper starts a member at addr that sends the same raw response to every request,
+// and counts the requests.
 func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	l.rawMember(addr, func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -243,8 +244,8 @@ func (l *lab) answering(addr, answer string, asked *atomic.Int32) {
 	})
 }
 
-// told formats the invalid responses recorded in o. For each, it gives the member, the farm, the
-// kind of fault, and whether the response was rejected.
+// The told helper formats the invalid responses recorded in o. For each, it gives the member, the
+// farm, the kind of fault, and whether the response was rejected.
 func told(o *Outcome) string {
 	var all []string
 	for _, f := range o.Faults {

@@ -25,7 +25,8 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// A reused exchange must not leak any state of the previous request.
+// An exchange object is reused for later requests. Resetting it must clear all state of the
+// previous request.
 func TestExchangeReset(t *testing.T) {
 	h := &Handler{}
 	x := new(exchange)
@@ -62,7 +63,8 @@ func someCookie() candidacy.MemberCookie {
 
 // The tests below check robustness against misbehaving members and clients, and against panics.
 
-// Partial headers from a failed member are not prepended to the next member's response.
+// If a member fails after sending part of its response headers, that part must not appear in the
+// next member's response.
 func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "half", "http://127.0.0.1:8080")
@@ -85,7 +87,8 @@ func TestTruncatedHeadersLeaveNoState(t *testing.T) {
 	})
 }
 
-// An unrequested 101 during an upload stops the forwarding of the request body.
+// If a member responds with 101 during an upload, although no upgrade was requested, the proxy must
+// stop forwarding the request body.
 func TestUnrequested101StopsTheRequestBody(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -175,7 +178,8 @@ func TestPanicReleasesCounters(t *testing.T) {
 	})
 }
 
-// loopbackFront starts a front for these static servers, over real sockets.
+// loopbackFront starts a front over real sockets, with a static server at each of the given
+// addresses.
 func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Addr) (*Handler, string) {
 	t.Helper()
 	routes, err := NewRoutes([]Route{{Farm: "web", Chain: anyChain(t)}})

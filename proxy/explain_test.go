@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// way formats a trace as one line.
+// The way helper formats a Trace as one line of text.
 func way(t Trace) string {
 	s := fmt.Sprintf("%s %d/%d", t.Member.Name, t.Start, t.Of)
 	if t.Member.Note != "" {
@@ -72,7 +72,8 @@ func TestTraceOfAMember(t *testing.T) {
 	})
 }
 
-// Members that share a name are all traced, and terminal control characters in names are replaced.
+// A trace must list every member, even if several have the same name. Terminal control characters
+// in the names must be replaced.
 func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -90,8 +91,9 @@ func TestTraceOfNamesThatAreNotUnique(t *testing.T) {
 	})
 }
 
-// A Question and its Explanation are plain values that can be stored and replayed. The Explanation
-// lists every member, even those that were excluded before the balancing chain ran.
+// The input and output of Explain (Question and Explanation) must be plain values that can be
+// stored and replayed. The Explanation lists every member, even those that were excluded before the
+// balancing chain ran.
 func TestExplanationIsPlainData(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for i := range 100 {

@@ -52,7 +52,7 @@ func (s *authService) respondWith(h http.HandlerFunc) {
 	s.override = h
 }
 
-// takeRequests returns the requests since the last call.
+// takeRequests returns the requests that the service has received since the last call.
 func (s *authService) takeRequests() (list []*http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

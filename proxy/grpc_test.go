@@ -39,8 +39,8 @@ type callEnded struct {
 
 type grpcServer struct{ ended chan callEnded }
 
-// unary returns the message in upper case. For the message "fail" it returns an error, and for
-// "wait" it blocks until the client gives up.
+// The unary method handles a unary gRPC call by returning the message in upper case. For the
+// message "fail" it returns an error, and for "wait" it blocks until the client gives up.
 func (s *grpcServer) unary(ctx context.Context, message string) (string, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	_ = grpc.SetHeader(ctx, metadata.Pairs("x-head", strings.Join(md["x-from-client"], ",")))
@@ -57,7 +57,8 @@ func (s *grpcServer) unary(ctx context.Context, message string) (string, error) 
 	return strings.ToUpper(message), nil
 }
 
-// stream replies twice to each message. It ends when the client closes the stream or sends "fail".
+// The stream method handles a streaming gRPC call by replying twice to each message. It ends when
+// the client closes the stream or sends "fail".
 func (s *grpcServer) stream(st grpc.ServerStream) error {
 	st.SetTrailer(metadata.Pairs("x-trailer", "last"))
 	for n := 0; ; n++ {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// If a member aborts a call at its deadline, the client gets DEADLINE_EXCEEDED and no failure is
-// counted. An earlier abort is a member failure.
+// If a member aborts a gRPC call at the call's deadline, the client must get DEADLINE_EXCEEDED, and
+// no member failure is counted. An earlier abort counts as a member failure.
 func TestAbortedGRPCCalls(t *testing.T) {
 	for _, tc := range []struct {
 		what   string

@@ -21,7 +21,8 @@ import (
 
 // Failures of h2c members and their clients.
 
-// An unreachable member is skipped for any method and marked unreachable.
+// If the dial to an h2c member fails, the member must be marked unreachable, and the request must
+// go to another member whatever its method.
 func TestH2CFailedDial(t *testing.T) {
 	for _, dark := range []bool{false, true} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -234,7 +235,8 @@ func TestH2CSlowClientDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-// The client gets an early response without having to finish its body.
+// If an h2c member responds early, the client must get the response without having to finish its
+// request body.
 func TestH2CEarlyResponse(t *testing.T) {
 	member := func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "too much", http.StatusRequestEntityTooLarge)
@@ -259,7 +261,8 @@ func TestH2CEarlyResponse(t *testing.T) {
 	})
 }
 
-// A malformed or truncated request body resets the member's stream, so it never looks complete.
+// If a request body is malformed or truncated, the proxy must reset the HTTP/2 stream to the
+// member, so that the body never looks complete.
 func TestH2CTruncatedBody(t *testing.T) {
 	for _, body := range []string{"5\r\nhello\r\n", "5\r\nhello\r\nxx\r\n"} {
 		ended := make(chan error, 1)

@@ -161,7 +161,8 @@ func TestH2CInvalidResponses(t *testing.T) {
 				if r.StatusCode != tc.status || o.Reason != tc.reason || asked != 1 {
 					t.Errorf("%d, %s, asked %d times: %q; %v", r.StatusCode, o.Reason, asked, r.body, o.Err)
 				}
-				// An overlong body is truncated at its Content-Length.
+				// The proxy truncates a body that exceeds its Content-Length (4 in these cases), so
+				// such a body may look complete.
 				if whole := r.ContentLength == int64(len(r.body)) && r.ContentLength != 4; tc.status == 200 && (whole || r.err == nil && r.ContentLength != 4) {
 					t.Errorf("the response looks complete: %d of %d bytes", len(r.body), r.ContentLength)
 				}

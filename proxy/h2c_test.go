@@ -35,8 +35,8 @@ func (l *lab) serveH2C(addr string, h http.Handler) *http.Server {
 	return srv
 }
 
-// inH2C runs a test with a front whose only member speaks HTTP/2. Clients use HTTP/1.1, or HTTP/2
-// through tr.
+// inH2C runs the test f with a front whose only member speaks HTTP/2. The test can send HTTP/1.1
+// requests through l, and HTTP/2 requests through tr.
 func inH2C(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, tr *http.Transport)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
@@ -49,7 +49,7 @@ func inH2C(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab, t
 	})
 }
 
-// h2 is a client that speaks HTTP/2 with the front.
+// The h2 method returns a client that connects to the front with unencrypted HTTP/2.
 func (l *lab) h2() *http.Transport {
 	tr := &http.Transport{Protocols: onlyH2C, DisableCompression: true, DialContext: l.dialFront}
 	l.t.Cleanup(tr.CloseIdleConnections)
@@ -381,7 +381,8 @@ func TestH2CWithProxyHeader(t *testing.T) {
 	})
 }
 
-// headerListener reads a line from each connection.
+// headerListener is a listener that reads the first line of each connection and sends the line to a
+// channel.
 type headerListener struct {
 	*memListener
 	headers chan string

@@ -28,8 +28,8 @@ const (
 	blackHole = 2 * forEver // new connections time out too
 )
 
-// pacedMember is a web server with a configurable response time. A path such as /takes/3s overrides
-// it.
+// pacedMember is a web server with a configurable response time. A request path such as /takes/3s
+// overrides that time.
 type pacedMember struct {
 	takes, status, asked, cancelled atomic.Int64
 }
@@ -62,8 +62,8 @@ func (m *pacedMember) as(name string) http.HandlerFunc {
 	}
 }
 
-// pacedFarm starts a front and n members named m0, m1 and so on. The members have agents if nodes
-// is true, and are static servers otherwise.
+// pacedFarm starts a front and n members named m0, m1 and so on. The members have agents if the
+// parameter nodes is true, and are static servers otherwise.
 func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	members := make([]pacedMember, n)
 	l.addNode("front", frontAddr).Interval = time.Hour // heartbeats never expire
@@ -91,8 +91,8 @@ func (l *lab) pacedFarm(n int, nodes bool, s *Site) []pacedMember {
 	return members
 }
 
-// steady sends n GETs at a fixed rate without waiting for responses, and returns their outcomes,
-// fastest first.
+// The steady method sends n GETs at a fixed rate without waiting for responses, and returns their
+// outcomes, fastest first.
 func (l *lab) steady(n int, every time.Duration, target string) (all []*Outcome, hedges int) {
 	before := l.outcomes()
 	var wg sync.WaitGroup
@@ -118,7 +118,8 @@ func (l *lab) hedgedSite(steps ...string) *Site {
 	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
-// earn sends enough fast requests to build up the budget for n hedged requests.
+// The earn helper sends fast requests until the front's hedging budget, which grows with each
+// request, allows n hedged requests.
 func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond, "/") }
 
 // Hedging must hide one slow member among eleven. The test uses the default balancing chain and

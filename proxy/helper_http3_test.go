@@ -34,7 +34,8 @@ type memPacket struct {
 	data []byte
 }
 
-// memSocket is a net.PacketConn. Only a read deadline in the past has an effect.
+// memSocket is an in-memory net.PacketConn. It ignores deadlines, except for a read deadline that
+// is already in the past.
 type memSocket struct {
 	net.PacketConn
 	network *memUDP
@@ -43,7 +44,8 @@ type memSocket struct {
 	expired chan struct{}
 }
 
-// bind returns a socket at addr, which replaces any other.
+// The bind method returns a new socket at addr. It replaces any socket that is already bound to
+// that address.
 func (n *memUDP) bind(addr string) *memSocket {
 	s := &memSocket{network: n, in: make(chan memPacket, 4096), expired: make(chan struct{}, 1)}
 	s.moveTo(addr)

@@ -22,8 +22,9 @@ const (
 	enforce                 // signs; rejects unsigned messages
 )
 
-// keyed is a Proof that signs all fields of a Claim with HMAC-SHA256 and a single key. Unlike real
-// signatures, which are tied to heartbeats, these never expire.
+// The keyed type is a Proof for tests. It signs all fields of a Claim (the signed parts of a
+// message) with HMAC-SHA256 and a single key. Unlike real signatures, which are tied to heartbeats,
+// its signatures never expire.
 type keyed struct {
 	mode   mode
 	states sync.Pool // of *macState
@@ -92,8 +93,8 @@ func (k *keyed) Check(line string, c *Claim) error {
 
 func (k *keyed) proofOf(c Claim) string { return string(k.sign(nil, &c)) }
 
-// keyedNow is like keyed, but always reports a signature as fresh, that is, newer than the sender's
-// last known heartbeat.
+// keyedNow is a Proof for tests that reports every signature as fresh, that is, newer than the
+// sender's last known heartbeat.
 type keyedNow struct{ *keyed }
 
 func (k keyedNow) Newer(line string, c *Claim) bool { return line != "" && k.Check(line, c) == nil }

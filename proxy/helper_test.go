@@ -24,7 +24,7 @@ import (
 )
 
 // memNet is an in-memory network. A dial is refused if the address has no listener, and times out
-// if the address is marked as dark.
+// if the address is in the map named dark.
 type memNet struct {
 	mu        sync.Mutex
 	listeners map[string]*memListener
@@ -245,7 +245,7 @@ func idOf(name string) node.ID {
 	return id
 }
 
-// addNode adds a node that serves these farms and is known to all agents.
+// addNode adds a node that serves the given farms and is known to all agents.
 func (l *lab) addNode(name, addr string, farms ...string) *node.Node {
 	n := &node.Node{
 		ID: idOf(name), Name: name, Addr: netip.MustParseAddrPort(addr), State: node.Up, Interval: time.Second,
@@ -262,8 +262,9 @@ func (l *lab) addPhysical(farm, name, rawURL string) {
 	l.phys = append(l.phys, node.Physical{Farm: farm, Name: name, URL: mustURL(rawURL)})
 }
 
-// farm returns a FarmInfo with the given state. The parameters off and down are the fallbacks for a
-// disabled and for an unhealthy farm. Each is a farm name, a URL or empty.
+// The farm helper returns a FarmInfo with the given state. The parameter off is the fallback for
+// when the farm is disabled, and the parameter down for when it is unhealthy. A fallback is a farm
+// name, a URL or empty.
 func farm(name string, is node.Standing, off, down string) node.FarmInfo {
 	return node.FarmInfo{Name: name, Standing: is, Forwards: forwards(off, down)}
 }
@@ -278,8 +279,8 @@ func forwards(off, down string) node.Forwards {
 	return node.Forwards{Off: to(off), Down: to(down)}
 }
 
-// see sets the named agent's view of the cluster: its farms, and the states of its static servers.
-// Servers that are not listed are healthy.
+// The see method sets the named agent's view of the cluster: its farms, and the states of its
+// static servers. Servers that are not listed are healthy.
 func (l *lab) see(name string, farms []node.FarmInfo, standing map[string]node.Standing) {
 	l.farms = farms
 	l.phys = slices.Clone(l.phys)
@@ -364,7 +365,7 @@ func (l *lab) listen(addr string, h *Handler, cfg ServerConfig) *Server {
 	return srv
 }
 
-// serve runs a web server.
+// The serve method runs a web server with the handler h at addr.
 func (l *lab) serve(addr string, h http.Handler) *http.Server {
 	srv := &http.Server{Handler: h}
 	ln := l.net.listen(addr)
@@ -458,7 +459,7 @@ func lines(fields []string) string {
 	return s
 }
 
-// named returns a handler that responds with name.
+// The named helper returns a handler whose response body is the given name.
 func named(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -477,7 +478,8 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, strings.ReplaceAll(b.String(), "\r\n", "\n"))
 }
 
-// field returns the values of a header in echo's output.
+// The field helper returns the values of the named request header in a response body from the echo
+// handler.
 func field(text, name string) []string {
 	var out []string
 	for l := range strings.SplitSeq(text, "\n") {

@@ -16,14 +16,14 @@ import (
 	"backhand/proxy"
 )
 
-// ways maps a name to a function that starts one or two agents in front of a web server, over real
-// sockets.
+// The ways map lists the topologies to test. Each function starts one or two agents in front of a
+// web server, over real sockets.
 var ways = map[string]func(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (front string){
 	"one agent":  oneAgent,
 	"two agents": twoAgents,
 }
 
-// oneAgent starts a front with server as its local origin.
+// oneAgent starts a front whose local origin is the given server.
 func oneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
@@ -31,7 +31,7 @@ func oneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	return ln.Addr().String()
 }
 
-// twoAgents starts a front that forwards to a member agent with server as its origin.
+// twoAgents starts a front that forwards to a member's agent, whose origin is the given server.
 func twoAgents(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
@@ -73,7 +73,7 @@ func listenAt(t *testing.T, addr string) net.Listener {
 	return ln
 }
 
-// runAgent serves ln as the named node of a cluster until the test ends.
+// runAgent runs an agent with the given node name on the listener ln until the test ends.
 func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Self: named(name), Nodes: nodes, Live: node.NewLiveSet()})

@@ -131,8 +131,9 @@ func TestHoldCoversRestart(t *testing.T) {
 	}
 }
 
-// An upload must be held and sent again even if the member's agent refuses it late. By then, socket
-// buffers may have accepted more of the body than the normal replay buffer holds.
+// If a member's agent refuses an upload after a delay, the front must still hold the request and
+// send it again. By then, the front may have sent more of the body than its normal buffer for
+// retries can keep.
 func TestHoldCoversUploadThatIsRefusedLate(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "agent")

@@ -23,8 +23,8 @@ import (
 	"backhand/proxy/internal/hop"
 )
 
-// onTheWay is a man in the middle between a front and an agent. It reads messages and edits their
-// headers.
+// The onTheWay type is a man in the middle between a front and an agent. It edits the headers of
+// the messages that pass through it.
 type onTheWay struct {
 	to                string // address to forward requests to
 	request, response func(head string) string
@@ -68,7 +68,8 @@ func passOn(to io.Writer, from *bufio.Reader, edit func(string) string) error {
 	return err
 }
 
-// replaced returns an edit that replaces a pattern, which must be present.
+// The replaced helper returns a function that replaces a pattern in a header section. The pattern
+// must be present.
 func replaced(pattern, by string) func(string) string {
 	re := regexp.MustCompile(pattern)
 	return func(head string) string {
@@ -79,7 +80,7 @@ func replaced(pattern, by string) func(string) string {
 	}
 }
 
-// added returns an edit that appends header lines.
+// The added helper returns a function that appends the given lines to a header section.
 func added(lines string) func(string) string {
 	return func(head string) string { return strings.TrimSuffix(head, "\r\n") + lines + "\r\n\r\n" }
 }
@@ -490,8 +491,8 @@ func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 	})
 }
 
-// fuzzed is the fixture of the signature fuzz tests. It creates exchanges for an agent that has
-// signing keys and has sent a request to www1.
+// The fuzzed type is the fixture of the signature fuzz tests. It simulates an agent that has
+// signing keys and has sent a request to the node www1.
 type fuzzed struct {
 	key   *keyed
 	h     *Handler
@@ -509,7 +510,8 @@ func newFuzzed() *fuzzed {
 	return &fuzzed{key, h, snap.Farm("web").Members[0]}
 }
 
-// request returns an exchange for these request headers, or nil if they are invalid.
+// The request method parses the given request headers into an exchange. It returns nil if the
+// headers are invalid.
 func (z *fuzzed) request(head string) *exchange {
 	x := &exchange{requestState: requestState{h: z.h}}
 	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
@@ -528,7 +530,7 @@ func linesOf(s *h1.Section, id h1.ID) (values [][]byte) {
 	return values
 }
 
-// one returns the value of a header that appears at most once.
+// The one helper returns the first of the given header values, or nil if there are none.
 func one(values [][]byte) []byte {
 	if len(values) == 0 {
 		return nil
@@ -537,7 +539,7 @@ func one(values [][]byte) []byte {
 }
 
 // FuzzHopProof checks that a request from another agent is trusted only if it has exactly one
-// signature, and that signature covers the request, its hop header and its load limit.
+// signature. That signature must cover the request, its Backhand-Hop header and its load limit.
 func FuzzHopProof(f *testing.F) {
 	z := newFuzzed()
 	said := string(hop.Info{Sender: idOf("www1"), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
@@ -582,8 +584,9 @@ func FuzzHopProof(f *testing.F) {
 	})
 }
 
-// FuzzResponseProof checks that a response's load report and refusal are trusted only if it has
-// exactly one signature, and that signature covers the report, the refusal and the request.
+// FuzzResponseProof checks that the load report and the refusal in an agent's response are trusted
+// only if the response has exactly one signature. That signature must cover the report, the refusal
+// and the request.
 func FuzzResponseProof(f *testing.F) {
 	z := newFuzzed()
 	f.Add(200, "Backhand-Load: n=1 c=4 mu=0\r\n", true)

@@ -48,8 +48,8 @@ func originOf(_ int, c net.Conn, r *bufio.Reader) {
 	}
 }
 
-// A member agent reports its load with each response. The front records it and hides it from
-// clients.
+// A member's agent reports its load with each response. The front must record the report and hide
+// it from clients.
 func TestLoadIsRecorded(t *testing.T) { testLoadIsHeard(t, nil) }
 
 func TestLoadIsRecordedWithKeys(t *testing.T) {
@@ -157,8 +157,9 @@ func TestUntrustedLoadsAreIgnored(t *testing.T) {
 	})
 }
 
-// Older fronts do not track member health. A failing member's agent therefore adds its errors to
-// the load that it reports to them, but not to the load that it reports to current fronts.
+// Older fronts do not track member health. The agent of a failing member must therefore count
+// errors as load in its reports to older fronts. Its reports to current fronts must not include the
+// errors.
 func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		_, member := twoAgents(l)
@@ -320,7 +321,8 @@ func hopFrom(name string) string {
 	return "Backhand-Hop: " + string(hop.Info{Sender: idOf(name), Farm: "web", Client: netip.MustParseAddr(clientAddr), Proto: "http"}.Append(nil))
 }
 
-// busy puts n requests in flight on node i. They appear to be forwarded by another node.
+// The busy helper starts n requests on node i that stay in flight. The requests appear to be
+// forwarded by another node.
 func (a *threeAgents) busy(i, n int) {
 	for range n {
 		c := a.conn("10.0.0.9", fmt.Sprintf("10.0.0.%d:80", 1+i))
@@ -331,8 +333,8 @@ func (a *threeAgents) busy(i, n int) {
 	synctest.Wait()
 }
 
-// A node whose load exceeds the limit in a request refuses that request, and another node serves
-// it. The request to the last candidate carries no limit.
+// A front sends a load limit with each request. A node whose load exceeds that limit must refuse
+// the request, and another node serves it. The request to the last candidate carries no limit.
 func TestLoadLimit(t *testing.T) {
 	get, big := request("GET", "/"), strings.Repeat("x", 100<<10)
 	post := func(body string) string {
@@ -413,7 +415,8 @@ func TestLoadLimit(t *testing.T) {
 	}
 }
 
-// If the last member's origin is down, members that refused only for being busy are tried again.
+// If the last candidate's origin is down, the front must go back to members that refused the
+// request only because they were busy.
 func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -430,7 +433,8 @@ func TestBusyMemberIsPreferredToDownOrigin(t *testing.T) {
 	})
 }
 
-// Busy members are also tried again, without a long wait, if the last member does not respond.
+// If the last candidate does not respond, the front must soon go back to members that refused the
+// request only because they were busy.
 func TestBusyMemberIsPreferredToUnresponsiveOne(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -496,8 +500,8 @@ func TestIgnoredLoadLimits(t *testing.T) {
 	})
 }
 
-// If all origin connections are in use, the agent refuses the hop so that another member can serve
-// it.
+// If all connections to its origin are in use, an agent must refuse a request from a front, so that
+// another member can serve the request.
 func TestFullQueueOnAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -521,7 +525,8 @@ func TestFullQueueOnAHop(t *testing.T) {
 	})
 }
 
-// The predict step counts the requests sent to a node since its last heartbeat.
+// The balancing step "predict" must count the requests sent to a node since that node's last
+// heartbeat.
 func TestPrediction(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)

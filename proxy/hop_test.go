@@ -71,7 +71,8 @@ func TestCheckHopSender(t *testing.T) {
 	}
 }
 
-// A front at 127.0.0.2 sends concurrent requests to an agent at 127.0.0.3, over real sockets.
+// Forwarding between agents must work over real sockets. A front at 127.0.0.2 sends concurrent
+// requests to an agent at 127.0.0.3.
 func TestAgentsOverTCP(t *testing.T) {
 	backend := httptest.NewServer(named("origin"))
 	defer backend.Close()
@@ -130,7 +131,8 @@ func TestAgentsOverTCP(t *testing.T) {
 	}
 }
 
-// postMany posts from several concurrent clients and expects the origin's response.
+// postMany sends POSTs from several concurrent clients, and checks that each gets the origin's
+// response.
 func postMany(t *testing.T, url string, clients, each int) {
 	var wg sync.WaitGroup
 	for range clients {
@@ -174,7 +176,7 @@ func TestDialAgentUsesOurAddress(t *testing.T) {
 	}
 }
 
-// Connects to a static server over TLS, with a trusted and with an untrusted certificate.
+// The proxy must reach a static server over TLS only if it trusts the server's certificate.
 func TestTLSMember(t *testing.T) {
 	srv := httptest.NewTLSServer(named("secret"))
 	srv.Config.ErrorLog = nil
@@ -248,7 +250,8 @@ func TestLengthAndUnannouncedTrailersPassAHop(t *testing.T) {
 
 const behindAddr = "10.0.0.2:80"
 
-// overHop starts a front that forwards everything to a member agent with its origin at url.
+// overHop starts a front that forwards all requests to a member's agent, whose origin is at the
+// given URL.
 func (l *lab) overHop(url string) {
 	l.addNode("front", frontAddr)
 	l.addNode("www", behindAddr, "web")

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Only the front may time out a slow client. The member's agent must not, although to it a front
-// that reads slowly looks like a stalled client. The test gives the member's agent a short timeout,
-// so that it needs no large buffers.
+// Only the front may time out a slow client. If the front reads slowly as a result, the member's
+// agent must not treat the front as a stalled client. The member's agent has a short timeout here,
+// so that the test needs no large buffers.
 func TestOnlyTheFrontTimesOutASlowReader(t *testing.T) {
 	const size = 8 << 20
 	for pause, complete := range map[time.Duration]bool{30 * time.Second: true, 2 * time.Minute: false} {

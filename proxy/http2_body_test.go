@@ -15,7 +15,8 @@ import (
 	"backhand/proxy/h1"
 )
 
-// pipeBody sends a request whose body the test writes.
+// pipeBody starts a POST in the background. It returns a writer for the request body, and a channel
+// that receives the result.
 func pipeBody(t *testing.T, st *stand, trailer http.Header) (*io.PipeWriter, chan string) {
 	t.Helper()
 	r, w := io.Pipe()

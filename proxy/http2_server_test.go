@@ -53,7 +53,7 @@ func (st *stand) asPage(h http.HandlerFunc) {
 	st.h.SetSite(&st.site)
 }
 
-// response builds a parsed member response from the given status line and header lines.
+// The response helper builds a parsed member response from the given status line and header lines.
 func response(lines ...string) *h1.Response {
 	var res h1.Response
 	text := strings.Join(lines, "\r\n") + "\r\n\r\n"
@@ -63,7 +63,7 @@ func response(lines ...string) *h1.Response {
 	return &res
 }
 
-// say responds with text.
+// The say helper sends a 200 response with the given text as its body.
 func say(f downstream, text string) {
 	_ = f.writeHeader(response("HTTP/1.1 200 OK", fmt.Sprintf("Content-Length: %d", len(text))), nil)
 	_ = f.write([]byte(text))
@@ -431,7 +431,7 @@ func frame(kind, flags byte, stream uint32, payload string) string {
 	return string(b) + payload
 }
 
-// frames sends frames. It returns false if the server no longer accepts them.
+// The frames method sends raw HTTP/2 frames. It returns false if the write fails.
 func (c *client) frames(frames ...string) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(5 * time.Second))
 	_, err := io.WriteString(c.Conn, strings.Join(frames, ""))

@@ -385,7 +385,7 @@ func specMessages() []specCase {
 	}
 }
 
-// alsoSaying sends a request with extra headers.
+// alsoSaying returns a function that sends a valid GET with the given additional headers.
 func alsoSaying(more ...string) func(c *specConn) {
 	return func(c *specConn) { c.h2().headers(1, true, specGet(more...)...) }
 }

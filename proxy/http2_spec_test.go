@@ -28,7 +28,8 @@ import (
 type specCase struct {
 	name string // begins with the section number
 	send func(c *specConn)
-	// want are the outcomes that the RFC allows; see specConn.outcome.
+	// The want field lists the server reactions that the RFC allows, in the format of
+	// specConn.outcome.
 	want []string
 }
 
@@ -95,9 +96,9 @@ func dialSpec(t *testing.T, front string) *specConn {
 	return c
 }
 
-// outcome reads frames until the server's reaction is known, and returns it as one of: "GOAWAY
-// CODE", "RST CODE", the status of a complete response, "alive" (the server acknowledged the PING
-// sent by probe), "closed", or "HTTP/1.1" (the server responded in HTTP/1.1).
+// The outcome method reads frames until the server's reaction is known, and returns it as one of:
+// "GOAWAY CODE", "RST CODE", the status of a complete response, "alive" (the server acknowledged
+// the PING sent by probe), "closed", or "HTTP/1.1" (the server responded in HTTP/1.1).
 func (c *specConn) outcome() string {
 	status := ""
 	for {
@@ -133,7 +134,7 @@ func (c *specConn) outcome() string {
 	}
 }
 
-// h2 starts an HTTP/2 connection.
+// The h2 method starts an HTTP/2 connection.
 func (c *specConn) h2() *specConn {
 	_, _ = io.WriteString(c.nc, http2.ClientPreface)
 	_ = c.WriteSettings()
@@ -147,7 +148,7 @@ func (c *specConn) raw(kind http2.FrameType, flags http2.Flags, stream uint32, p
 	_ = c.WriteRawFrame(kind, flags, stream, []byte(payload))
 }
 
-// headers opens a stream with these headers, given as alternating names and values.
+// The headers method opens a stream with these headers, given as alternating names and values.
 func (c *specConn) headers(stream uint32, end bool, fields ...string) {
 	c.block(stream, end, true, literals(fields...))
 }
@@ -163,8 +164,8 @@ func (c *specConn) wait() {
 	}
 }
 
-// literals encodes headers without indexing (RFC 7541, section 6.2.2), so that blocks need no
-// state.
+// The literals helper encodes headers without indexing (RFC 7541, section 6.2.2), so that blocks
+// need no state.
 func literals(fields ...string) string {
 	var b strings.Builder
 	for i := 0; i < len(fields); i += 2 {
@@ -232,7 +233,8 @@ func TestH2spec(t *testing.T) {
 	}
 }
 
-// h2spec runs h2spec and returns the failed cases and its report on them.
+// The h2spec helper runs the h2spec tool, and returns the failed cases and the tool's report on
+// them.
 func h2spec(t *testing.T, args ...string) (failed []string, said string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -22,8 +22,8 @@ import (
 	"backhand/proxy"
 )
 
-// summing responds with the request's query and the hash of its body. If the request has an X-Sum
-// trailer, the response includes that too.
+// The summing handler responds with the request's query and the hash of its body. If the request
+// has an X-Sum trailer, the response includes that too.
 func summing(w http.ResponseWriter, r *http.Request) {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, r.Body)
@@ -74,7 +74,8 @@ func TestHTTP2UploadBesideSmallRequests(t *testing.T) {
 	upload.Wait()
 }
 
-// onStream reads the next stream frame and describes it.
+// The onStream method reads until the next HEADERS, DATA or RST_STREAM frame, and describes that
+// frame as text.
 func (c *specConn) onStream() string {
 	for {
 		f, err := c.ReadFrame()

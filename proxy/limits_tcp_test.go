@@ -72,7 +72,7 @@ func noneLeft(t *testing.T, before int) {
 	}
 }
 
-// dial connects with a small receive buffer.
+// The dial method connects a client with a small receive buffer to the front.
 func (o *onLoopback) dial(t *testing.T) *net.TCPConn {
 	t.Helper()
 	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
@@ -86,7 +86,8 @@ func (o *onLoopback) dial(t *testing.T) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// outcome returns the next outcome.
+// The outcome method waits for the front to finish its next request, and returns that request's
+// Outcome.
 func (o *onLoopback) outcome(t *testing.T) *Outcome {
 	t.Helper()
 	select {
@@ -100,7 +101,8 @@ func (o *onLoopback) outcome(t *testing.T) *Outcome {
 
 const large = 50 << 20
 
-// sendsLarge responds to every request with 50 MiB, with a length or chunked.
+// sendsLarge returns a member that responds to every request with 50 MiB, either chunked or with a
+// Content-Length.
 func sendsLarge(chunked bool) func(net.Conn) {
 	part := strings.Repeat("x", 64<<10)
 	return func(c net.Conn) {
@@ -127,8 +129,8 @@ func sendsLarge(chunked bool) func(net.Conn) {
 	}
 }
 
-// A client that reads nothing is disconnected after ClientIdle, whether the body is copied or
-// spliced. The member connection is closed too, and no member failure is counted.
+// A client that reads nothing must be disconnected after the ClientIdle timeout, whether the body
+// is copied or spliced. The member connection is closed too, and no member failure is counted.
 func TestClientThatReadsNothing(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
@@ -155,7 +157,8 @@ func TestClientThatReadsNothing(t *testing.T) {
 	}
 }
 
-// A slow client that reads 64 KiB within each ClientIdle gets the whole body, copied or spliced.
+// A slow client that reads 64 KiB within each ClientIdle timeout must get the whole body, whether
+// the body is copied or spliced.
 func TestClientThatReadsSlowly(t *testing.T) {
 	hosts.Long(t)
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {

@@ -93,8 +93,8 @@ func TestHeaderLimits(t *testing.T) {
 	}
 }
 
-// MaxBody applies to both the declared and the actual length. A member never receives an oversized
-// request in full.
+// The MaxBody limit applies to both the declared and the actual length of a request body. A member
+// must never receive an oversized request in full.
 func TestMaxBody(t *testing.T) {
 	const most = 100 << 10
 	chunks := func(n int) string {
@@ -166,7 +166,8 @@ func TestTricklingTrailers(t *testing.T) {
 	})
 }
 
-// Response headers are limited like request headers, and interim responses count toward the limit.
+// A member's response headers have a size limit, as request headers do. Interim (1xx) responses
+// count toward that limit.
 func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	for what, flood := range map[string]string{
 		"interim responses":          "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n",
@@ -208,7 +209,8 @@ func TestMemberThatSendsEndlessHeaders(t *testing.T) {
 	}
 }
 
-// reads reads r to the end and returns the byte count, the number of reads and the data.
+// The reads helper consumes r to its end. It returns the number of bytes, the number of Read calls
+// and the data.
 func reads(r io.Reader) (n, times int, all []byte) {
 	var b bytes.Buffer
 	buf := make([]byte, 64<<10)

@@ -19,8 +19,9 @@ func loopEntry(name string) string {
 
 const innerAddr = "10.0.0.1:81" // the second listener of the front
 
-// returningProxy returns a third-party proxy that forwards each request to the address and path
-// that next returns. It counts the requests in rounds.
+// returningProxy returns a handler that simulates a third-party proxy. For each request, the
+// handler increments the given counter and forwards the request to the address and path that the
+// function next returns.
 func (l *lab) returningProxy(rounds *atomic.Int32, next func(r *http.Request) (addr, path string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if rounds.Add(1) > 3*headers.MaxPasses {

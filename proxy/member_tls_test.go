@@ -25,7 +25,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// sites holds self-signed certificates for the sites of one server.
+// The sites type holds self-signed certificates for the host names of one server.
 type sites struct {
 	roots *x509.CertPool
 	certs map[string]*tls.Certificate

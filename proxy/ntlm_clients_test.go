@@ -23,8 +23,9 @@ import (
 // NTLM tests with real clients. Any password is accepted: the tests only check which connection is
 // used.
 
-// ntlmChallenge is a type 2 message (MS-NLMP, section 2.2.1.2) with the flags Unicode, NTLM,
-// extended session security and target information. The target information is empty.
+// ntlmChallenge is an NTLM challenge message (type 2; see MS-NLMP, section 2.2.1.2). It has the
+// flags Unicode, NTLM, extended session security and target information. The target information is
+// empty.
 var ntlmChallenge = func() string {
 	b := make([]byte, 52)
 	copy(b, "NTLMSSP\x00\x02\x00\x00\x00")

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// guest is a client that randomly authenticates, sends requests and reconnects. It must never be
-// confused with another user.
+// The guest type is a client that randomly authenticates, sends requests and reconnects. It must
+// never be served as another user.
 type guest struct {
 	*testing.T
 	addr  string
@@ -57,7 +57,7 @@ func (g *guest) run(ctx context.Context) {
 	}
 }
 
-// answer reads a response and returns its NTLM challenge, if any.
+// The answer method reads a response and returns its NTLM challenge, if any.
 func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 	res, err := http.ReadResponse(in, nil)
 	if err != nil {

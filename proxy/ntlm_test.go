@@ -59,7 +59,7 @@ func logsInAt(server string) func(int, net.Conn, *bufio.Reader) {
 	}
 }
 
-// caller is a client with one connection.
+// The caller type is a test client that sends all its requests on one connection.
 type caller struct {
 	l *lab
 	c net.Conn
@@ -88,8 +88,8 @@ func last(list []string) string {
 	return list[len(list)-1]
 }
 
-// answering returns the Authorization header with which user answers a challenge. The parameter
-// asked is the result of caller.ask that contains the challenge.
+// The answering helper returns the Authorization header with which user answers a challenge. The
+// parameter asked is the result of caller.ask that contains the challenge.
 func answering(asked, user string) string {
 	return "Authorization: NTLM " + user + "+" + asked[strings.LastIndexByte(asked, ' ')+1:]
 }
@@ -111,8 +111,8 @@ func (v *caller) expect(want, what string, fields ...string) {
 	}
 }
 
-// withLogins starts a front with the static servers p and q, which require a login. The chain
-// prefers p.
+// withLogins starts a front with the static servers p and q, which require a login. The balancing
+// chain prefers p.
 func (l *lab) withLogins(change ...func(*Site)) *Handler {
 	for i, name := range []string{"p", "q"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8080+i)
@@ -242,8 +242,8 @@ func loginsOfSeveral(t *testing.T, trusted []netip.Prefix) {
 	})
 }
 
-// A request with NTLM credentials that the member did not ask for gets a dedicated member
-// connection, but the client does not keep that connection.
+// If a request has NTLM or Negotiate credentials that the member did not ask for, it gets a
+// dedicated member connection. That connection must be closed after the response.
 func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -258,8 +258,8 @@ func TestUnrequestedConnAuthPinsNothing(t *testing.T) {
 	})
 }
 
-// A login that completes in one request keeps its connection only if the response has
-// "Persistent-Auth: true", as IIS sends it.
+// If a login completes in one request, the member connection stays reserved for the client only if
+// the response has "Persistent-Auth: true", as IIS sends it.
 func TestPersistentAuth(t *testing.T) {
 	for lasts, conns := range map[string]int{"true": 1, "false": 3} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -316,8 +316,8 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 	})
 }
 
-// Connections reserved for logged-in clients must not starve other clients. The one that has been
-// idle longest is closed, and its client must log in again.
+// Connections reserved for logged-in clients must not starve other clients. The reserved connection
+// that has been idle longest is closed, and its client must log in again.
 func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
@@ -338,8 +338,8 @@ func TestPinnedConnectionsYield(t *testing.T) {
 	})
 }
 
-// A connection in the middle of a login is not taken away for a limited time, even if other
-// requests are waiting for a connection.
+// During a login handshake, the client keeps its member connection for a limited time, even if
+// other requests are waiting for a connection.
 func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
@@ -368,7 +368,8 @@ func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	})
 }
 
-// A login persists while its member accepts requests and the request still routes to that farm.
+// A client must stay logged in as long as its member accepts requests and its requests are routed
+// to that member's farm.
 func TestConnAuthFollowsItsMember(t *testing.T) {
 	for _, tc := range []struct {
 		what     string
@@ -469,8 +470,8 @@ func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	})
 }
 
-// Logins also work on HTTP/2 connections. Concurrent requests are serialized on the pinned
-// connection.
+// Logins must also work for HTTP/2 clients. A client's concurrent requests are sent one at a time
+// on its reserved member connection.
 func TestConnAuthOverHTTP2(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withLogins()

@@ -33,7 +33,7 @@ const (
 	uploadSize = 3 << 20
 )
 
-// realLab is the lab host for these tests.
+// realLab is the simulated host on which these tests run their clients and servers.
 type realLab struct {
 	*lab.Host
 	page, upload string // file paths
@@ -60,8 +60,8 @@ func newRealLab(t *testing.T) *realLab {
 	return r
 }
 
-// origins lists functions that each start a web server. The server has a test page at /page.txt,
-// and reports the size of a request body at /whoami.php.
+// The origins table lists functions that each start a web server. The server has a test page at
+// /page.txt, and reports the size of a request body at /whoami.php.
 var origins = []struct {
 	name  string
 	start func(t *testing.T, r *realLab, addr netip.AddrPort) *url.URL

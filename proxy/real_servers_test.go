@@ -41,8 +41,8 @@ func frontAt(t *testing.T, h *lab.Host, origin string) string {
 	return ln.Addr().String()
 }
 
-// Stock web servers behave through the proxy as they do directly: they compress, and their
-// trailing-slash redirects point to the client's URL.
+// Real web servers must behave the same behind the proxy as without it: they compress responses,
+// and their trailing-slash redirects point to the client's URL.
 func TestRealServersRespondAsWithoutProxy(t *testing.T) {
 	lab.Need(t, "root", "nginx", "apache2", "php")
 	host := lab.New(t, 1).Host(1)

@@ -130,8 +130,9 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 	})
 }
 
-// An exchange that is returned to the pool must not keep the site configuration in memory. It still
-// refers to the whole site if it read only an HTTP/2 preface or a malformed request.
+// An exchange that is returned to the pool must not keep the site configuration in memory. The risk
+// is greatest if the exchange read only an HTTP/2 preface or a malformed request, because it then
+// refers to the whole site.
 func TestReleasedExchangeHoldsNoSite(t *testing.T) {
 	x := explaining(t).newExchange()
 	if x.release(); x.site != nil {

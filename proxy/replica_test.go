@@ -8,7 +8,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// A routing cookie names a static server, not one of its replicas.
+// A routing cookie names a static server, which may have several addresses (replicas). Clients must
+// be spread over the healthy replicas, and a retry must go to another replica.
 func TestCookieTargetWithReplicas(t *testing.T) {
 	parts := node.Parts{Taken: time.Now(), Live: node.NewLiveSet()}
 	for i, addr := range []string{"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"} {

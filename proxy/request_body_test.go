@@ -286,8 +286,8 @@ func TestTunnelsMayIdleForLong(t *testing.T) {
 	})
 }
 
-// The front checks a node's liveness while it is still uploading an idempotent request to that
-// node. With -race, this test checks that the two do not race.
+// The front checks whether a node is alive while an idempotent request is still being uploaded to
+// that node. With -race, this test detects data races between the check and the upload.
 func TestNodeIsWatchedDuringUpload(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(ownAddr, http.HandlerFunc(echo))

@@ -199,7 +199,7 @@ func sectionOf(lines ...string) *h1.Section {
 	return &requestOf(lines...).Section
 }
 
-// requestOf parses a GET for example.com with these header lines.
+// requestOf returns a parsed GET for example.com with the given header lines.
 func requestOf(lines ...string) *h1.Request {
 	req := new(h1.Request)
 	head := "GET / HTTP/1.1\r\nHost: example.com\r\n"
@@ -278,8 +278,9 @@ func TestSignedExpectReachesOrigin(t *testing.T) {
 	})
 }
 
-// An origin receives the Via entries of third-party proxies, but those of agents only if the via
-// setting is on. This must also hold if the front is an older version that always adds its entry.
+// An origin always receives the Via entries of third-party proxies. It receives the entries of
+// agents only if the via setting is on. This must also hold if the front is an older version that
+// always adds its entry.
 func TestViaOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)

@@ -31,7 +31,7 @@ func (l *lab) addLoggingAgent(name string, i int, farm string, h http.HandlerFun
 	})
 }
 
-// idAt returns the ID of the agent's last request.
+// idAt returns the request ID of the last request that the named agent handled.
 func (l *lab) idAt(name string) string {
 	l.t.Helper()
 	synctest.Wait()

@@ -93,7 +93,8 @@ func (l *lab) chainOf(agents int) {
 	l.agent("front", frontAddr, site)
 }
 
-// summary describes the response to req. It checks that Date and Via are present and omits them.
+// The summary helper sends req and formats the response as text. It checks that the Date and Via
+// headers are present, but leaves them out of the text.
 func summary(t *testing.T, tr *http.Transport, req *http.Request) string {
 	var b strings.Builder
 	req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{

@@ -20,7 +20,7 @@ import (
 	"backhand/proxy/internal/pool"
 )
 
-// twoPhysicals starts the static servers p and q with these handlers, and a front that tries p
+// twoPhysicals starts the static servers p and q with the given handlers, and a front that tries p
 // first.
 func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Site, *Route)) *Handler {
 	l.addPhysical("web", "p", "http://127.0.0.1:8080")
@@ -36,8 +36,8 @@ func (l *lab) twoPhysicals(p, q func(n int, c net.Conn, r *bufio.Reader), change
 	return l.agent("front", frontAddr, s)
 }
 
-// says returns a member that reads each request completely and responds with the given status and
-// body.
+// The says helper returns a member that reads each request completely and responds with the given
+// status and body.
 func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -53,7 +53,7 @@ func says(status int, body string) func(int, net.Conn, *bufio.Reader) {
 	}
 }
 
-// swallows reads all of each request and never answers.
+// The swallows helper is a member that reads all its input and never responds.
 func swallows(_ int, _ net.Conn, r *bufio.Reader) { _, _ = io.Copy(io.Discard, r) }
 
 // hangsUp reads a request with its body and closes the connection.
@@ -178,7 +178,8 @@ func TestRetryBudget(t *testing.T) {
 	}
 }
 
-// dies is a server that never responds and closes all its connections on command.
+// The dies type simulates a server that crashes. It never responds, and drops all its connections
+// when the channel d.dead is closed.
 type dies struct{ dead chan struct{} }
 
 func (d *dies) serve(_ int, _ net.Conn, r *bufio.Reader) {
@@ -306,7 +307,8 @@ func TestRetryOnAnotherMember(t *testing.T) {
 	}
 }
 
-// A member that never reads the request times out, which counts as its failure.
+// If a member never reads the request, the attempt must time out and count as a failure of that
+// member.
 func TestMemberThatNeverReads(t *testing.T) {
 	for _, tc := range []struct {
 		what, request string
@@ -494,8 +496,8 @@ func TestTotalTimeout(t *testing.T) {
 	}
 }
 
-// TCP retransmits a lost SYN after a second. One loss neither fails a request nor counts against
-// the member.
+// TCP retransmits a lost SYN after a second. A single lost SYN must neither fail a request nor
+// count as a failure of the member.
 func TestOnlyMemberSurvivesLostSYN(t *testing.T) {
 	for _, row := range []struct {
 		name    string

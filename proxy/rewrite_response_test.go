@@ -85,9 +85,9 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 	})
 }
 
-// A redirect to the web server's own address is rewritten to the public address. The web server's
-// local agent does this, because it knows both. It must work both without a route and with a route
-// that rewrites the path.
+// A redirect to the web server's own address must be rewritten to the public address. The web
+// server's local agent does this, because it knows both addresses. This must work without a route,
+// and with a route that rewrites the path.
 func TestRedirectsPointToTheProxy(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "own")

@@ -15,8 +15,8 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// rewriting returns a route table with one route, which rewrites the prefix given in path to the
-// prefix given in to.
+// The rewriting helper returns a route table with one route, which rewrites the first given path
+// prefix to the second.
 func rewriting(t testing.TB, path, to string) *Routes {
 	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: anyChain(t)}})
 	if err != nil {
@@ -199,8 +199,8 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 	})
 }
 
-// A redirect to a static server has the rewritten path. A redirect to an agent does not, since that
-// agent rewrites it.
+// A redirect to a static server must have the rewritten path. A redirect to an agent must have the
+// original path, because that agent does the rewriting itself.
 func TestRedirectOfARouteThatRewrites(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
@@ -299,8 +299,8 @@ func FuzzRewrite(f *testing.F) {
 	})
 }
 
-// rewritePrefix returns the path that a member receives if rt rewrites the path raw. It returns
-// false if the proxy rejects that path.
+// rewritePrefix applies the route rt to a raw request path, and returns the path that a member
+// receives. It returns false if the proxy rejects the path.
 func rewritePrefix(rt *route, raw string) (path []byte, ok bool) {
 	r := filter.Request{Head: &h1.Request{MaxForwards: -1}, Path: &urlpath.Path{Raw: raw}}
 	r.Rules = appendRules(nil, matchedRoutes{rt}, nil, 0)

@@ -50,7 +50,7 @@ func drawOddPath(t *rapid.T) string {
 	return "/" + strings.Join(rapid.SliceOfN(segments, 0, 3).Draw(t, "segments"), "/")
 }
 
-// drawOddRoutes is like drawRoutes, with unusual prefixes and long lists of hosts.
+// drawOddRoutes returns a random route table with unusual path prefixes and long lists of hosts.
 func drawOddRoutes(t *rapid.T, list []Route) *Routes {
 	for i := range list {
 		before := list[i]

@@ -89,9 +89,9 @@ func TestRegexRouteThatTakesGuardedRequestsIsReported(t *testing.T) {
 	}
 }
 
-// /secret/ is denied, with some exceptions. A rewrite from /x/ may reach an excepted path only if
-// the exception itself forwards that path unchanged to the member. Exceptions that redirect or
-// rewrite do not open it.
+// Access to /secret/ is denied, but other routes make exceptions for some paths below it. A rewrite
+// from /x/ may reach such a path only if the exception's route forwards the path unchanged to the
+// member. A route that redirects or rewrites grants no such access.
 func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.withHop(l.ruledSite(

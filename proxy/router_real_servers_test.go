@@ -21,11 +21,12 @@ import (
 	"backhand/proxy"
 )
 
-// fenced lists the path prefixes that are configured both as proxy routes and as locations in the
-// web servers.
+// The fenced table lists the path prefixes that are configured both as proxy routes and as
+// locations in the web servers.
 var fenced = []string{"/", "/app", "/intern", "/app/deep", "/~joe"}
 
-// readers are web servers that report in X-Place which location they matched.
+// The readers table lists real web servers. Each reports in the X-Place response header which of
+// its locations matched the request.
 var readers = []struct {
 	name  string
 	start func(t *testing.T, h *lab.Host, addr netip.AddrPort)
@@ -54,7 +55,7 @@ func startApacheReader(slashes string) func(t *testing.T, h *lab.Host, addr neti
 	}
 }
 
-// plainly lists ordinary paths, all of which must be served.
+// The plainly table lists ordinary paths, all of which must be served.
 var plainly = []string{
 	"/", "//", "//app", "/app//", "/app//x", "///app///x//", "/%61pp/x", "/%7Ejoe/", "/~joe", "/%7ejoe/a.html", "/app/./x", "/./app",
 	"/app/x/../y", "/app/a%2Fb", "/app/a%2fb/c", "/app/a%5Cb", "/app/a%20b", "/app/%C3%BC", "/app/%fc", "/app/a|b", "/app/[a]{b}", `/app/"a"`,
@@ -136,7 +137,8 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 	return func(path string) proxy.Explanation { return h.Explain(proxy.Question{Host: "a", Target: path}) }
 }
 
-// asker returns a function that requests a raw path and returns the status and X-Place.
+// The asker helper returns a function that requests a raw path, and returns the status and the
+// X-Place header of the response.
 func asker(t *testing.T, h *lab.Host, addr string) func(path string) (status int, place string) {
 	var conn net.Conn
 	var in *bufio.Reader

@@ -189,7 +189,7 @@ func BenchmarkPath(b *testing.B) {
 	}
 }
 
-// parts are path fragments for attempts to bypass access rules.
+// The parts list holds path fragments from which the tests build attempts to bypass access rules.
 var parts = []string{
 	"/app", "/app", "/intern", "/none", "/backhand", "/x", "/a.php", "/", "/", "/.", "/..", "/..", "/%2e%2E", "/..;", "/;a", "/app;a=b",
 	"%2F", "%2f..", `\`, "%5c", "/%61pp", "/a%70p%2F", "/~joe", "/%7Ejoe", "/caf%c3%a9", "|", `"`, "[", "%25", "%3b", "%", "#", "\xe9",

@@ -49,12 +49,13 @@ func (l *lab) withHop(s *Site, web http.HandlerFunc) *Handler {
 	return l.agent("front", frontAddr, s)
 }
 
-// secure sends a GET from a trusted proxy, with headers saying that the client used HTTPS.
+// The secure method sends a GET from a trusted proxy, with headers saying that the client used
+// HTTPS.
 func (l *lab) secure(client, target string, fields ...string) reply {
 	return l.sendTo(frontAddr, tlsProxy, request("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
 }
 
-// explaining returns a handler that is only used for Explain.
+// The explaining helper returns a Handler with the given routes, for tests that only call Explain.
 func explaining(t testing.TB, list ...Route) *Handler {
 	rs, err := NewRoutes(list)
 	if err != nil {
@@ -257,7 +258,7 @@ func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	})
 }
 
-// noTermsProof is a Proof that signs everything except the header in which the front sends a
+// noTermsProof is a Proof whose signature leaves out one header: the one in which the front sends a
 // route's limits to the member's agent.
 type noTermsProof struct{ Proof }
 

@@ -23,8 +23,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// stand is a test server on an in-memory network in a synctest bubble. It has no routes, so every
-// HTTP/1 request outside /status/ gets 404.
+// The stand type is a test server on an in-memory network in a synctest bubble. It has no routes,
+// so every HTTP/1 request outside /status/ gets 404.
 type stand struct {
 	t    *testing.T
 	net  *memNet
@@ -101,7 +101,8 @@ func (c *client) send(s string) {
 
 const anyRequest = "GET /x HTTP/1.1\nHost: example.com\n\n"
 
-// ask sends a request and returns the response's status and Connection field, or "closed".
+// The ask method sends a request, and returns the response's status and Connection header. It
+// returns "closed" if the server closed the connection instead.
 func (c *client) ask(request string) string {
 	c.t.Helper()
 	c.send(request)

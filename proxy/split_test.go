@@ -54,8 +54,8 @@ func (s *splitLab) explain(client netip.Addr) Explanation {
 	return s.front.Explain(Question{Host: "example.com", Target: "/", Client: client})
 }
 
-// sides returns the farm that the split assigns to each of 1,000 clients with consecutive
-// addresses, and the number of clients per farm.
+// The sides method returns the farm that the split assigns to each of 1,000 clients with
+// consecutive addresses, and the number of clients per farm.
 func (s *splitLab) sides() (farms []string, counts map[string]int) {
 	counts = map[string]int{}
 	for client := netip.MustParseAddr("198.51.0.0"); len(farms) < 1000; client = client.Next() {

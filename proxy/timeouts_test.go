@@ -184,14 +184,14 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 	}
 }
 
-// sayNow sends a part of a response.
+// sayNow writes text to the response and flushes it.
 func sayNow(w http.ResponseWriter, text string) {
 	_, _ = io.WriteString(w, text)
 	_ = http.NewResponseController(w).Flush()
 }
 
-// pausing returns a request body that pauses after each part. It ends after the last part, or when
-// ctx is done.
+// The pausing helper returns a request body that pauses after each part. It ends after the last
+// part, or when ctx is done.
 func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reader {
 	r, w := io.Pipe()
 	go func() {

@@ -40,7 +40,8 @@ func (s *spanLog) enable(site *Site, ratio float64) *Site {
 	return site
 }
 
-// take returns the spans since the last call. A request's span precedes those of its attempts.
+// The take method returns the spans collected since the last call. A request's span precedes the
+// spans of its attempts.
 func (s *spanLog) take() (spans []Span) {
 	synctest.Wait()
 	s.mu.Lock()

@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// upper returns a member that accepts an upgrade to the given protocol and then echoes every line
-// in upper case.
+// The upper helper returns a member that accepts an upgrade to the given protocol and then echoes
+// every line in upper case.
 func upper(protocol string) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)
@@ -143,9 +143,9 @@ func TestDisallowedUpgrades(t *testing.T) {
 	}
 }
 
-// switching returns a member that accepts any upgrade, unless the path tells it to refuse, and then
-// echoes each line in upper case. It fails the test if data follows the request before it has
-// responded.
+// The switching helper returns a member that accepts any upgrade, unless the path tells it to
+// refuse, and then echoes each line in upper case. It fails the test if data follows the request
+// before it has responded.
 func switching(t *testing.T) func(int, net.Conn, *bufio.Reader) {
 	return func(_ int, c net.Conn, r *bufio.Reader) {
 		for {
@@ -260,8 +260,8 @@ func TestUpgradeThatIsRefused(t *testing.T) {
 	})
 }
 
-// A member may switch before reading the whole request. The rest of the body is forwarded, followed
-// by the tunnel data.
+// A member may respond with 101 before it has read the whole request. The rest of the body must be
+// forwarded, followed by the data of the new protocol.
 func TestUpgradeWithinTheBody(t *testing.T) {
 	member := func(_ int, c net.Conn, r *bufio.Reader) {
 		req, err := http.ReadRequest(r)

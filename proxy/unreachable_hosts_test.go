@@ -23,14 +23,14 @@ import (
 	"backhand/proxy/internal/socket"
 )
 
-// remote is a front whose members run in separate network namespaces. Each farm farmN tries member
-// N first, and then a spare member that is always healthy.
+// The remote type is a test cluster whose members run in separate network namespaces. The farm
+// "farmN" tries member N first, and then a spare member that is always healthy.
 type remote struct {
 	lab   *hosts.Lab
 	front *httptest.Server
 }
 
-// newRemote starts a remote with one member for each handler, plus the spare member.
+// newRemote starts a front, one member for each handler, and a spare member that is always healthy.
 func newRemote(t *testing.T, members ...http.HandlerFunc) *remote {
 	hosts.Need(t, "root", "ip", "nft")
 	r := &remote{lab: hosts.New(t, len(members)+2)}

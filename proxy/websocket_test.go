@@ -30,7 +30,8 @@ type talker interface {
 	hear() (text bool, message []byte, err error)
 	// bye sends a close frame, which starts or completes the closing handshake.
 	bye(code int, reason string) error
-	// closed extracts the peer's close code and reason from an error that hear returned.
+	// The closed method extracts the peer's close code and reason from an error that the hear
+	// method returned.
 	closed(err error) (code int, reason string)
 	cut()
 }
@@ -115,7 +116,8 @@ func inFragments(w io.WriteCloser, message []byte, n int) error {
 
 const most = 4 << 20 // bytes of a message
 
-// servers has a WebSocket server for each library. Each echoes all messages and the close frame.
+// The servers map has a WebSocket server for each library. Each server echoes all messages and the
+// close frame.
 var servers = map[string]func(t *testing.T) http.HandlerFunc{
 	"coder": func(t *testing.T) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -154,10 +156,11 @@ func echoAll(t talker) {
 	}
 }
 
-// talkFor is the time limit for a conversation, allowing for a busy machine.
+// talkFor is the time limit for one WebSocket connection in a test. It is generous, to allow for a
+// busy machine.
 const talkFor = 2 * time.Minute
 
-// clients has a function for each WebSocket library that connects through the front.
+// The clients map has a function for each WebSocket library that connects through the front.
 var clients = map[string]func(t *testing.T, front string) talker{
 	"coder": func(t *testing.T, front string) talker {
 		t.Helper()

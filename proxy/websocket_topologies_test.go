@@ -19,7 +19,7 @@ import (
 	"backhand/proxy"
 )
 
-// serverAt runs a web server in Go.
+// serverAt runs a net/http server with the handler h until the test ends, and returns its URL.
 func serverAt(t *testing.T, h http.Handler) *url.URL {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -94,8 +94,8 @@ func talkAndLeave(t *testing.T, c talker) {
 	sayGoodbye(t, c)
 }
 
-// Both ends may send data in the same write as their handshake. Data sent before a half-close
-// arrives.
+// Data that a client or server sends in the same write as its handshake must arrive. Data sent just
+// before a half-close must arrive too.
 func TestBytesAfterTheHandshake(t *testing.T) {
 	for way, start := range ways {
 		for _, secure := range []bool{false, true} {

@@ -113,7 +113,8 @@ func (s *workerServer) dial(context.Context, netip.Addr, string) (net.Conn, erro
 	return &halfClosingConn{Conn: near, peer: c, onClose: sync.OnceFunc(func() { s.open.Add(-1) })}, nil
 }
 
-// queuedConn is the server's end of a connection.
+// queuedConn is the server's end of a simulated connection. It queues incoming data until the
+// server reads it.
 type queuedConn struct {
 	net.Conn
 	data   chan []byte
@@ -137,7 +138,8 @@ func (c *queuedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// halfClosingConn is the client's end of a connection.
+// halfClosingConn is the client's end of a simulated connection. It can close its sending side
+// alone, as TCP can.
 type halfClosingConn struct {
 	net.Conn
 	peer        *queuedConn

@@ -18,7 +18,7 @@ import (
 	"backhand/proxy/internal/certtest"
 )
 
-// workerSite describes how requests reach a workerServer.
+// workerSite describes the agents and farms through which requests reach a simulated web server.
 type workerSite struct {
 	fronts    int  // agents that have the server as a static member; 0 means 1
 	twoAgents bool // the server is the origin of a second agent instead

@@ -27,8 +27,9 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 	checkMean(t, got, w, 1.15)
 }
 
-// If agents only announce their members, capacity is guessed from the CPU count and never measured.
-// Even with a wrong guess, the mean latency must stay close to that of least-connections balancing.
+// If agents only announce their members and do not proxy, a member's capacity is guessed from its
+// CPU count. Even with a wrong guess, the mean latency must stay close to that of least-connections
+// balancing.
 func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
 	w := workloads["unequal-cpus"]
 	w.fronts, w.announce = 3, true

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// flow describes a stream of simulated clients. They arrive as a Poisson process, and the service
-// times of their requests are log-normally distributed.
+// The flow type describes a group of simulated clients. The clients arrive as a Poisson process,
+// and the service times of their requests are log-normally distributed.
 type flow struct {
 	kind       string // see modelServer.ServeHTTP
 	rate, work float64
@@ -113,7 +113,8 @@ func (c *modelClient) visitSite() {
 	}
 }
 
-// modelConn is a client's connection to a front. Clients share idle ones, which saves CPU time.
+// modelConn is a client's connection to a front. Clients share idle connections, which saves CPU
+// time.
 type modelConn struct {
 	net.Conn
 	reader *bufio.Reader

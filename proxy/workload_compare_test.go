@@ -50,8 +50,8 @@ func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first u
 	w.leastConn = true
 	base := w.playSeeds(t, first, n)
 	c := policyComparison{got, base, base}
-	// Run the second baseline only if the result differs from the first. Otherwise the result
-	// cannot be worse or better than both.
+	// Run the second baseline only if the default chain is clearly worse or better than the first
+	// baseline. Otherwise it cannot be worse or better than both.
 	if worse, better := c.judgeResults(); worse || better {
 		w.randomTies = true
 		c.atRandom = w.playSeeds(t, first, n)

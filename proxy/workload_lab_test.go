@@ -16,8 +16,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// workload is a cluster and its traffic. It runs through real handlers, meters and chains, on the
-// lab's network and simulated clock.
+// The workload type describes a simulated cluster and its traffic. It runs with the real proxy and
+// balancing code, on an in-memory network and a simulated clock.
 type workload struct {
 	servers  []serverSpec
 	flows    []flow
@@ -27,7 +27,8 @@ type workload struct {
 	timeout  float64 // of clients; 0: 60
 	sticky   bool    // a cookie keeps each client on its member
 
-	// By default each member has an agent that proxies, and the fronts are other hosts.
+	// The next three fields select the topology. By default, each member has an agent that proxies,
+	// and the fronts run on separate hosts.
 	agentless    bool // the members are static servers
 	announce     bool // the members' agents only send heartbeats
 	memberFronts bool // the first members are the fronts
@@ -39,8 +40,8 @@ type workload struct {
 	released    int // number of members that, like older agents, announce no LoadDetail
 }
 
-// workloadEvents is a script that changes the servers during a run. It calls the function after to
-// wait until the given number of seconds since the start.
+// workloadEvents is a script that changes the servers during a run. Its first parameter is a
+// function that waits until the given number of seconds since the start.
 type workloadEvents = func(after func(seconds float64), servers []*modelServer)
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -142,7 +143,7 @@ type modelAgent struct {
 	beatNow atomic.Bool
 }
 
-// newChain returns the chain for one front.
+// newChain returns the balancing chain for one front.
 func (w *workloadRun) newChain() *candidacy.Chain {
 	steps := candidacy.DefaultChain()
 	if w.leastConn {
@@ -154,7 +155,7 @@ func (w *workloadRun) newChain() *candidacy.Chain {
 	return w.chain(steps...)
 }
 
-// startAgent starts the agent of a member, a front or both.
+// startAgent starts an agent that acts as a member, as a front, or as both.
 func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool, seed uint64) *modelAgent {
 	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &Site{}
 	if s != nil && w.announce {
@@ -180,7 +181,7 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	return a
 }
 
-// sendBeat simulates a heartbeat: it replaces node i with the current state of its agent a.
+// sendBeat simulates a heartbeat: it updates node i with the current state of the given agent.
 func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 	n := *w.nodes[i]
 	n.Sequence, n.Heard, w.nodes[i] = n.Sequence+1, time.Now(), &n

@@ -163,8 +163,8 @@ func TestWorkloadsWithDeploysAndPauses(t *testing.T) {
 	})
 }
 
-// These workloads build up long queues and need overload protection. That runs in the member's
-// agent, so they have no agentless variant.
+// These workloads build up long queues and need overload protection. The member's agent provides
+// that protection, so they are not tested without agents.
 func TestWorkloadsWithLongQueues(t *testing.T) {
 	forWorkloads(t, "login-storm", checkNoWorse)
 	// With some seeds, the queueing time comes close to the client timeout, so allow a few failed

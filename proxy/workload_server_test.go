@@ -95,7 +95,7 @@ func (p *workerPool) pauseWork()            { p.change(func() { p.paused = true 
 func (p *workerPool) resumeWork()           { p.change(func() { p.paused = false }) }
 func (p *workerPool) clearCaches()          { p.change(func() { p.coldness = 9 }) }
 
-// modelServer is a web server with an application behind it.
+// modelServer is a simulated web server with an application behind it.
 type modelServer struct {
 	*workerPool
 	second *workerPool
@@ -132,13 +132,14 @@ func (s *modelServer) startServer() {
 // server stops.
 type serverLifetimeKey struct{}
 
-// stopServer closes the listener and the streams, and lets other requests finish.
+// stopServer closes the listener and ends streaming responses, but lets other requests finish.
 func (s *modelServer) stopServer() {
 	s.down.Store(true)
 	s.stop()
 }
 
-// faultStatus returns the status with which the server fails a kind of request, or 0.
+// faultStatus returns the error status that the server currently gives to the given kind of
+// request, or 0 if it serves such requests normally.
 func (s *modelServer) faultStatus(kind string) int {
 	switch {
 	case kind == "new-asset" && s.lacksAssets.Load():

@@ -193,7 +193,8 @@ func (g *siteGenerator) drawRequests() {
 	}
 }
 
-// drawClients decides how the requests for pages arrive.
+// drawClients randomly chooses how many pages each client requests (one, a few or an endless
+// series), and the clients' timeout.
 func (g *siteGenerator) drawClients() {
 	clients, think := drawOne(g.rng, "open", "open", "visiting", "looping"), g.drawLogUniform(0.3, 3)
 	for _, f := range g.pages {
@@ -211,7 +212,8 @@ func (g *siteGenerator) drawClients() {
 	g.addNote("%s clients, timeout %.0f s, sticky %v", clients, g.timeout, g.sticky)
 }
 
-// drawBackground adds idle streams, and the 404s and redirects that every member returns.
+// drawBackground adds background traffic to the site: idle streaming requests, and requests that
+// every member answers with 404 or a redirect.
 func (g *siteGenerator) drawBackground() {
 	if g.rng.IntN(5) == 0 {
 		kind, n := drawOne(g.rng, "events", "poll", "websocket"), g.drawUniform(10, 150)
@@ -274,7 +276,8 @@ func (g *siteGenerator) drawEvent(server int) {
 	}
 }
 
-// serverEvent changes one server, or all, at a time since the start.
+// serverEvent is a change to one server, or to all servers, at a given time after the start of a
+// run.
 type serverEvent struct {
 	at     float64
 	server int

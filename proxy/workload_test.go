@@ -29,8 +29,8 @@ func withStatus(n int, status int64, from, to float64) workloadEvents {
 	}
 }
 
-// slowing slows the first n servers down by the given factor. The parameters from and to give the
-// period, in seconds since the start.
+// The slowing helper slows the first n servers down by the given factor. The parameters from and to
+// give the period, in seconds since the start.
 func slowing(n int, factor, from, to float64) workloadEvents {
 	return func(after func(float64), all []*modelServer) {
 		factor := factor
@@ -44,8 +44,8 @@ func slowing(n int, factor, from, to float64) workloadEvents {
 	}
 }
 
-// firstJoinsLate keeps the first server out of the farm until the initial crowd of clients has
-// connected to the others.
+// firstJoinsLate keeps the first server out of the farm until the initial clients have connected to
+// the other servers.
 func firstJoinsLate(after func(float64), all []*modelServer) {
 	all[0].absent.Store(true)
 	after(4)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// inside reports whether an address may see the status page in these tests.
+// The inside helper reports whether an address is allowed to see the status page in these tests.
 func inside(a netip.Addr) bool {
 	return a.IsLoopback() || netip.MustParsePrefix("10.58.4.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:58::/48").Contains(a)
 }

@@ -39,7 +39,7 @@ func (b tab) do(actions ...chromedp.Action) {
 	}
 }
 
-// until waits until the JavaScript expression is true in the tab.
+// The until method waits until the JavaScript expression is true in the browser tab.
 func (b tab) until(expression string) {
 	b.t.Helper()
 	lab.Eventually(b.t, 30*time.Second, func() error {
@@ -71,8 +71,8 @@ func (b tab) shoot(name string) {
 }
 
 // serve starts a server for the simulated cluster's status page and returns its URL. Each request
-// advances the simulation by a second. The optional function broken sees each request first, and
-// returns true if it has written the response itself.
+// advances the simulation by a second. The last argument is an optional hook that can intercept a
+// request: it returns true if it has written the response itself.
 func (s *stage) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
 	var mu sync.Mutex
 	h := NewHandler(Config{Source: s.source, Now: s.clock, Explain: func(_, target string, _ netip.Addr) Explanation {

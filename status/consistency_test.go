@@ -16,7 +16,7 @@ import (
 )
 
 // All status outputs must agree with the balancer on which members are available. A member is
-// available if it passes byAge and is not marked as unreachable.
+// available if the chain step byAge keeps it and it is not marked as unreachable.
 func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 	chain, errs := candidacy.Builtin().Parse([]string{"byAge 6b"})
 	if errs != nil {

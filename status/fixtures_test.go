@@ -50,7 +50,7 @@ func crowd(size int, farms ...string) []*node.Node {
 	return out
 }
 
-// physical returns a static server.
+// The physical helper returns a static server, which is a member that does not run an agent.
 func physical(farm, name, to string) node.Physical {
 	u, err := url.Parse(to)
 	if err != nil {
@@ -83,7 +83,7 @@ func sendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	panic("no member " + name)
 }
 
-// seedInfo returns the Info of the agent that acts as the load balancer in seedCluster.
+// seedInfo returns the Info of the load balancer in the sample cluster that most tests use.
 func seedInfo() Info {
 	return Info{
 		Cluster: "web", Name: "balancer", ID: id(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
@@ -109,7 +109,7 @@ func seedInfo() Info {
 	}
 }
 
-// seedCluster returns a cluster with a member in each state.
+// seedCluster returns the sample cluster that most tests use. It has a member in each state.
 func seedCluster() *node.Snapshot {
 	nodes := []*node.Node{
 		aNode(1, "balancer"),
@@ -144,7 +144,8 @@ func seedCluster() *node.Snapshot {
 	return s
 }
 
-// evil returns a 255-byte name with HTML and terminal injection attempts.
+// The evil helper returns a 255-byte name that attempts to inject HTML and terminal escape
+// sequences.
 func evil() string {
 	s := "</td><script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x1b]0;pwned\x07\x00\r\n\u202e\u009b31m\xff\xfe"
 	for len(s) < node.MaxName {
@@ -208,7 +209,8 @@ func (s *stage) work(name string, requests, errors float64) {
 	v.Arrivals, v.Errors, v.Completions, v.Average = requests, errors, requests-errors, requests/v.Mu
 }
 
-// clients sets the client traffic that the named load balancer announces for a farm.
+// The clients method sets the client traffic that a load balancer announces for a farm. The front
+// argument is the name of the load balancer.
 func (s *stage) clients(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
 	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
@@ -240,8 +242,9 @@ func (s *stage) play(seconds int) *stage {
 	return s
 }
 
-// route updates the load balancer's counters with one second of requests, at the rate that each
-// member announces. Silent members are counted as dropped by the first step of the route's chain.
+// The route method adds one second of requests to the load balancer's counters, at the rate that
+// each member announces. A member that has stopped sending beats is counted as filtered out by the
+// first step of the route's chain.
 func (s *stage) route() {
 	s.nodes[0].Stats.Dispatched = 0
 	for i := range s.info.Routes {
@@ -264,9 +267,9 @@ func (s *stage) route() {
 	}
 }
 
-// eventful returns a simulated cluster with zones, several farms and members of different sizes.
-// The cluster has already run for the given number of seconds, during which several kinds of
-// failure occurred.
+// The eventful helper returns a simulated cluster with zones, several farms and members of
+// different sizes. The cluster has already run for the given number of seconds, during which
+// several kinds of failure occurred.
 func eventful(members, seconds int) *stage {
 	s := newStage(members)
 	for i, n := range s.nodes[1:] {

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// marks returns a key fingerprint for each of the given key IDs.
+// The marks helper returns a key fingerprint for each of the given key IDs.
 func marks(numbers ...uint8) []node.KeyMark {
 	var out []node.KeyMark
 	for _, k := range numbers {
@@ -20,14 +20,16 @@ func marks(numbers ...uint8) []node.KeyMark {
 	return out
 }
 
-// sealed sets the key that a node encrypts with (0 for none) and the keys that it holds.
+// The sealed helper sets the ID of the key with which node n encrypts its beats (0 for no
+// encryption), and the IDs of all keys that n holds.
 func sealed(n *node.Node, key uint8, holds ...uint8) *node.Node {
 	n.Key, n.Keys = key, marks(holds...)
 	return n
 }
 
-// rotating returns a cluster in the middle of a key rotation. Some nodes still encrypt with the old
-// key, and one of those does not have the new key yet. Another node has stopped sending beats.
+// The rotating helper returns a cluster in the middle of a key rotation. Some nodes still encrypt
+// with the old key, and one of those does not have the new key yet. Another node has stopped
+// sending beats.
 func rotating() (*node.Snapshot, Info) {
 	silent := sealed(aNode(5, "www4", "web"), 1, 1)
 	silent.Heard = now.Add(-time.Minute)

@@ -12,8 +12,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// clusterWithForged returns a small cluster plus the given forged nodes. The forged nodes sort
-// before all real nodes except the local one.
+// clusterWithForged returns a small cluster plus the given nodes, which stand for nodes that an
+// attacker has announced. These nodes sort before all real nodes except the local one.
 func clusterWithForged(forged ...*node.Node) *node.Snapshot {
 	red := aNode(3, "www2", "web")
 	red.Services[0].Ready = false

@@ -67,7 +67,8 @@ func TestResponseFaultsBecomeFindings(t *testing.T) {
 	}
 }
 
-// Member names come from the network, so both the counters and the findings must be limited.
+// Member names come from the network, so an unlimited number of them can appear. The number of
+// fault counters and the number of findings must both stay bounded.
 func TestResponseFaultsAreBounded(t *testing.T) {
 	m := seedMetrics()
 	for i := range 3 * maxFaultCounters {

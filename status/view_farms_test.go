@@ -26,7 +26,8 @@ func forwardTo(to string) node.Forward {
 
 func before(d time.Duration) time.Time { return now.Add(-d) }
 
-// pushed converts alternating names and values to statistics that were received two seconds ago.
+// The pushed helper returns statistics that were received two seconds ago. Its arguments are pairs
+// of a name and a value.
 func pushed(figures ...any) []node.Stat {
 	var out []node.Stat
 	for i := 0; i < len(figures); i += 2 {
@@ -218,8 +219,8 @@ func TestOffOrDownFarm(t *testing.T) {
 	}
 }
 
-// A farm must not get a FarmView if it is not in the configuration and only forged nodes announce
-// it.
+// The status page must not show a section (a FarmView) for a farm that is not in the configuration
+// and that only forged nodes announce.
 func TestWhichFarmsGetAFarmView(t *testing.T) {
 	farmViews := func(s *node.Snapshot) []string {
 		var names []string

@@ -260,17 +260,19 @@ func drawCluster(t *rapid.T) *node.Snapshot {
 	return s
 }
 
-// drawStanding returns an arbitrary state for a physical or a farm, most often the default.
+// drawStanding returns a random state (off, draining or down) for a static server or a farm. Most
+// often, none of these flags is set.
 func drawStanding(t *rapid.T) node.Standing {
 	said := rapid.IntRange(0, 9).Draw(t, "said")
 	return node.Standing{Off: said == 1 || said == 2, Drain: said == 4, Down: said == 2 || said == 3, Why: rapid.SampledFrom([]string{"", "disks", evil()}).Draw(t, "why")}
 }
 
-// key returns a string that identifies a member within a farm. It needs both arguments, because
-// nodes are identified by ID and static servers by name.
+// The key helper returns a string that identifies a member within a farm. It needs both arguments,
+// because nodes are identified by ID and static servers by name.
 func key(id, name string) string { return id + "/" + name }
 
-// chosenFrom returns key(id, name) for each member that the proxy could choose from the farm.
+// chosenFrom returns an identifying string, made of ID and name, for each member that the proxy
+// could choose from the farm.
 func chosenFrom(f *node.Farm) []string {
 	out := []string{}
 	for _, m := range candidacy.AppendCandidates(nil, &candidacy.Request{Now: now, Farm: f}, nil) {

@@ -14,7 +14,7 @@ key_name = "acme"
 key_file = "/eab-std"
 `
 
-// dnsHost returns the Env of frontHost, plus DNS hook programs with various file permissions.
+// dnsHost returns a simulated host that has DNS hook programs with various file permissions.
 func dnsHost(t *testing.T) Env {
 	e := frontHost(t)
 	read := e.ReadSecret

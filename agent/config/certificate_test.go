@@ -36,7 +36,7 @@ func newPair(t testing.TB, name string, days int) (cert, key []byte) {
 	return pair.CertPEM, pair.KeyPEM
 }
 
-// withFiles returns e with a set of certificate and key files added.
+// withFiles adds a set of certificate and key files to the simulated host e.
 func withFiles(t testing.TB, e Env) Env {
 	good, goodKey := newPair(t, "www.example.com", 90)
 	soon, soonKey := newPair(t, "soon.example.com", 13)
@@ -60,7 +60,7 @@ func withFiles(t testing.TB, e Env) Env {
 	return e
 }
 
-// withAnyFile returns e changed so that every file exists. A file contains a private key if its
+// withAnyFile makes every file exist on the simulated host e. A file contains a private key if its
 // name suggests one, and a certificate otherwise.
 func withAnyFile(t testing.TB, e Env) Env {
 	cert, key := newPair(t, "www.example.com", 90)

@@ -19,8 +19,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// host returns an Env for a host that has a loopback interface, and the given addresses on eth0,
-// eth1 and so on.
+// The host helper returns the Env of a simulated host. The host has a loopback interface, and the
+// given addresses on eth0, eth1 and so on.
 func host(addrs ...string) Env {
 	e := Env{Hostname: "www1", CPUs: 4, Writable: func(dir string) error {
 		if strings.HasPrefix(dir, "/readonly") {
@@ -44,7 +44,7 @@ func host(addrs ...string) Env {
 	return e
 }
 
-// found parses the text and returns the errors without the file name.
+// The found helper parses a configuration and returns its error messages, without the file name.
 func found(t *testing.T, text string, env Env, opts ...Option) []string {
 	t.Helper()
 	_, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)
@@ -62,7 +62,7 @@ func found(t *testing.T, text string, env Env, opts ...Option) []string {
 	return out
 }
 
-// good parses a configuration that must be valid.
+// The good helper parses a configuration, and fails the test if it is invalid.
 func good(t *testing.T, text string, env Env, opts ...Option) *Config {
 	t.Helper()
 	c, err := Parse("f", []byte(text), env, candidacy.Builtin(), opts...)

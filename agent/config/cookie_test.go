@@ -18,7 +18,7 @@ import (
 
 const firstCookieKey, secondCookieKey = "correct-horse-battery-staple", "0123456789abcdef"
 
-// withCookieKeys returns e with a set of cookie key files added.
+// withCookieKeys adds a set of cookie key files to the simulated host e.
 func withCookieKeys(e Env) Env {
 	many := ""
 	for i := range 17 {
@@ -201,8 +201,8 @@ func TestCookieOfIgnoresUnrelatedErrors(t *testing.T) {
 	}
 }
 
-// FuzzCookieKeys checks that an accepted key file has no duplicate keys, and only keys that an
-// application can read too.
+// FuzzCookieKeys checks that the keys in an accepted key file are unique, have a valid length, and
+// contain no white space or "#".
 func FuzzCookieKeys(f *testing.F) {
 	f.Add("# a\n" + firstCookieKey + "\r\n" + secondCookieKey)
 	f.Fuzz(func(t *testing.T, text string) {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// wrongStatuses returns the expected errors for a list of invalid statuses.
+// wrongStatuses returns the error messages expected for the invalid HTTP statuses and status ranges
+// in a health check's settings.
 func wrongStatuses() (all []string) {
 	const some = `a status from 200 to 599, or a range such as "200-299"`
 	for _, e := range []struct{ line, shown string }{

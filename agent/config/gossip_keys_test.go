@@ -25,7 +25,7 @@ func secret(n byte) string {
 	return strings.Fields(k.Line())[1]
 }
 
-// withKeys returns e with a set of gossip key files added.
+// withKeys adds a set of gossip key files to the simulated host e.
 func withKeys(e Env) Env {
 	files := map[string]string{
 		"/k/good":  "# of the cluster web\n1 " + secret(1) + "\n2 " + secret(2) + " receive-only\n",

@@ -12,7 +12,8 @@ import (
 	"backhand/gossip"
 )
 
-// dual returns a host with a dual-stack, an IPv4-only and an IPv6-only interface.
+// The dual helper returns a simulated host with three interfaces: one dual-stack, one IPv4-only and
+// one IPv6-only.
 func dual() Env {
 	e := host("10.58.4.1/24", "10.58.5.1/24", "fd58:6::1/64")
 	both := host("fd58:4::1/64", "fe80::1/64").Interfaces[1:]

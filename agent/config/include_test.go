@@ -188,7 +188,8 @@ func TestUnreadableIncludeFailsEvenIfLenient(t *testing.T) {
 			return errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o644))
 		},
 	} {
-		// The farm might be in the unreadable file, so its absence is not reported.
+		// A route refers to a farm that might be defined in an unreadable file. The farm must
+		// therefore not be reported as missing.
 		main := files{"main.toml": includingFile, "conf.d/a.toml": "[[route]]\npath = '/'\nfarm = 'b'"}.write(t)
 		if err := create(filepath.Dir(main) + "/conf.d/b.toml"); err != nil {
 			t.Fatal(err)
@@ -262,7 +263,8 @@ func TestSingleTablesAreFoundInIncludedFiles(t *testing.T) {
 		t.Errorf("AddressesOf = %v, %v", a, err)
 	}
 
-	// Shared addresses must not be released because their file is broken or cannot be read.
+	// AddressesOf must fail if an included file is invalid or unreadable. An empty result would
+	// make the caller release the shared addresses.
 	all["conf.d/c.toml"] = "[addresses]\nshared = = ["
 	if _, err := AddressesOf(all.write(t)); !strings.Contains(fmt.Sprint(err), "c.toml:2: invalid TOML") {
 		t.Errorf("AddressesOf with a syntax error: %v", err)

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// proper is a valid configuration that causes no warnings and is formatted like the manual's
-// examples.
+// The proper constant is a valid configuration that causes no warnings and is formatted like the
+// manual's examples.
 const proper = `cluster = "web"
 [node]
 address = "10.58.4.1:80"
@@ -60,8 +60,8 @@ tunnel_idle = "24h"
 via = true
 `
 
-// parseTyped applies change to the configuration text in the constant proper and to the files that
-// it refers to, and parses the result.
+// parseTyped parses a variant of a valid configuration. The change function is applied to the
+// configuration's text and to each file that it refers to.
 func parseTyped(change func(string) string) (*Config, error) {
 	env := host("10.58.4.1/24")
 	env.ReadSecret = func(file string) ([]byte, fs.FileMode, error) {

@@ -43,7 +43,8 @@ labels = { rack = "r1", "a b" = "x", gpu = true, "" = "x", disk = "a b" }
 	})
 }
 
-// labelLines returns n labels with two-byte keys and values of the given size.
+// labelLines returns n TOML lines that each define a label. Each key has two bytes, and the value
+// argument sets the length of each label's value.
 func labelLines(n, value int) string {
 	var b strings.Builder
 	for i := range n {

@@ -60,7 +60,8 @@ func TestInvalidMemberURLs(t *testing.T) {
 	}
 }
 
-// An accepted member URL can be written in a request line and parses back to the same URL.
+// FuzzMemberURL checks that an accepted member URL is safe to write in an HTTP request line, and is
+// unchanged after being formatted and parsed again.
 func FuzzMemberURL(f *testing.F) {
 	for _, s := range []string{"http://a:1/app/", "https://[fd00::1]/a%2Fb", "h2c://a/%c3", "http://a:1/a?", "http://a:1/a/..;/b", "http://a/[", "http://a/;,'"} {
 		f.Add(s)

@@ -153,7 +153,8 @@ func TestMirrorWarnings(t *testing.T) {
 	}
 }
 
-// An accepted mirror target is a URL that can be dialed and that parses back to itself.
+// FuzzMirrorTo checks that an accepted mirror target is a URL that can be dialed, and is unchanged
+// after being formatted and parsed again.
 func FuzzMirrorTo(f *testing.F) {
 	for _, s := range []string{exampleMirror, "https://[::1]/", "http://h:1/a b", "http://h/%2e%2e/x", "http://h:/", ""} {
 		f.Add(s)

@@ -221,7 +221,7 @@ func TestAmbiguousRewriteHost(t *testing.T) {
 	}
 }
 
-// The proxy accepts every rewrite target that the configuration accepts.
+// FuzzRewriteTo checks that package proxy accepts every route.to value that this package accepts.
 func FuzzRewriteTo(f *testing.F) {
 	for _, s := range []string{
 		"http://farm_one/reports/", "http://a", "http://a:80/", "https://a/", "http://a/%2e%2e/", "http://a//b", "http://a/%zz", "http://a/ü",

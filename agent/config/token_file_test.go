@@ -239,7 +239,8 @@ listen = '{{ GetAllInterfaces | include "network" "10.58.4.0/24" | attr "address
 	}
 }
 
-// FuzzTokens checks that accepted tokens are usable and that errors never reveal a possible token.
+// FuzzTokens checks that accepted tokens are valid, and that error messages never quote a word of
+// the file that could be a token.
 func FuzzTokens(f *testing.F) {
 	for _, s := range []string{
 		"", "deploy " + secretToken + " update,status\n", "# x\n\nwatch " + secretToken + " all", "a b c", "a " + secretToken,

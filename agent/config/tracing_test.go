@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// hostWithVariables returns an Env with the variables in "NAME=value ...", each prefixed by OTEL_.
+// hostWithVariables returns a simulated host with the given environment variables. The list has the
+// form "NAME=value NAME=value", and OTEL_ is prepended to each name.
 func hostWithVariables(list string) Env {
 	env := host()
 	env.LookupEnv = func(name string) (string, bool) {

@@ -15,7 +15,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// running starts a demo that generates no traffic and runs until the test ends.
+// The running helper starts a demo cluster that generates no traffic and runs until the test ends.
 func running(t *testing.T) *cluster {
 	c := &cluster{opt: Options{Out: io.Discard, Log: slog.New(slog.DiscardHandler), Version: "test"}, dir: t.TempDir()}
 	t.Cleanup(c.stopOrigins)
@@ -49,8 +49,8 @@ func fetch(url string) (string, error) {
 	return string(body), err
 }
 
-// chosen sends ten proxied requests and ten balance queries. It returns how often each server
-// handled a request, and how often each was returned by a query.
+// The chosen helper sends ten proxied requests and ten balance queries. It returns how many of the
+// requests each server handled, and how many of the queries returned each server.
 func (c *cluster) chosen() (servers, asked map[string]int, err error) {
 	servers, asked = map[string]int{}, map[string]int{}
 	balance := c.athenaURL(len(demoNodes)-1) + "/balance?" + reportsFarm

@@ -28,7 +28,7 @@ func snapshotOf(s *Store, l Layout, now time.Time) *node.Snapshot {
 	return node.NewSnapshot(node.Parts{Taken: now, Physicals: all, Farms: s.Farms(now), Live: node.NewLiveSet()})
 }
 
-// candidates returns the eligible members of a farm.
+// The candidates helper returns the members of a farm that are eligible for requests.
 func candidates(s *Store, l Layout, farm string, now time.Time) string {
 	var names []string
 	for _, m := range snapshotOf(s, l, now).Farm(farm).Candidates {
@@ -168,7 +168,8 @@ func TestAthena13OffAndDownLeadToDifferentForwards(t *testing.T) {
 	}
 }
 
-// chosen returns the fallback that applies in state s. Being off takes precedence over being down.
+// The chosen helper returns the fallback that applies to a server or farm in state s. If it is both
+// off and down, the fallback for "off" applies.
 func chosen(s node.Standing, f node.Forwards) node.Forward {
 	if s.Off {
 		return f.Off
@@ -176,7 +177,7 @@ func chosen(s node.Standing, f node.Forwards) node.Forward {
 	return f.Down
 }
 
-// The state is the same on every agent whose configuration lists the static server.
+// All agents whose configurations list a static server must agree on that server's state.
 func TestAthena14StateIsTheSameAtEveryAgent(t *testing.T) {
 	l := twoFarms()
 	other := Layout{Farms: []FarmEntry{ // this configuration lacks one farm and adds another

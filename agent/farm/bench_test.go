@@ -7,8 +7,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// thousand returns a store of 1,000 static servers with four statistics each, and the same servers
-// in snapshot form.
+// The thousand helper returns a store of 1,000 static servers with four statistics each, and the
+// same servers in snapshot form.
 func thousand(b *testing.B) (*Store, []node.Physical, []node.Update) {
 	b.Helper()
 	l := manyPhysicals(1000)
@@ -76,7 +76,8 @@ func BenchmarkFill(b *testing.B) {
 	}
 }
 
-// BenchmarkFillAfterAll is like BenchmarkFill, but every server has pushed an update.
+// BenchmarkFillAfterAll measures filling a snapshot with 1,000 static servers after each of them
+// has pushed an update.
 func BenchmarkFillAfterAll(b *testing.B) {
 	s, all, updates := thousand(b)
 	now := start

@@ -14,7 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// logged returns a store and its log, without timestamps.
+// The logged helper returns a store and the buffer that receives its log lines, which have no
+// timestamps.
 func logged(t *testing.T, self uint64, l Layout) (*Store, *bytes.Buffer) {
 	t.Helper()
 	out := new(bytes.Buffer)

@@ -43,7 +43,7 @@ func newWorld(rt *rapid.T, t *testing.T) *world {
 
 func (w *world) clock(i int) time.Time { return w.now.Add(w.clocks[i]) }
 
-// pass advances the time.
+// pass advances the simulated time.
 func (w *world) pass(rt *rapid.T) {
 	w.now = w.now.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "ms")) * time.Millisecond)
 }

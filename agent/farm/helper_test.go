@@ -74,8 +74,8 @@ func push(name string, pairs ...any) node.Update {
 	return node.Update{Name: name, Stats: stats(pairs...)}
 }
 
-// say returns the update described by a text such as "physical app01 off, up: on fire". The part
-// after the colon is the reason.
+// The say helper builds an update from a description. For example, "physical app01 off, up: on
+// fire" marks the static server app01 as off and up, with the reason "on fire".
 func say(text string) (u node.Update) {
 	text, u.Why, _ = strings.Cut(text, ": ")
 	words := strings.Fields(strings.ReplaceAll(text, ",", ""))
@@ -95,15 +95,15 @@ func say(text string) (u node.Update) {
 	return u
 }
 
-// filled returns the store's view of a static server in a farm.
+// The filled helper returns a static server of a farm as the store would write it to a snapshot.
 func (s *Store) filled(farm, name string, now time.Time) node.Physical {
 	p := []node.Physical{{Farm: farm, Name: name, URL: &url.URL{Scheme: "http", Host: name + ":80"}}}
 	s.Fill(p, now)
 	return p[0]
 }
 
-// stands returns a static server's three states and the reason for them, such as "off up in: on
-// fire".
+// The stands helper formats a static server's three states, followed by the reason given for the
+// states, as in "off up in: on fire".
 func (s *Store) stands(farm, name string, now time.Time) string {
 	return words(s.filled(farm, name, now).Standing)
 }
@@ -117,7 +117,7 @@ func words(st node.Standing) string {
 	return text
 }
 
-// has formats a static server's statistics, such as "load=0.5 sessions=12".
+// The has helper formats a static server's statistics, as in "load=0.5 sessions=12".
 func (s *Store) has(name string, now time.Time) string {
 	var all []string
 	for _, st := range s.filled("reports", name, now).Stats {
@@ -126,7 +126,7 @@ func (s *Store) has(name string, now time.Time) string {
 	return strings.Join(all, " ")
 }
 
-// woken reports whether the channel has a pending signal.
+// The woken helper reports whether the channel has a pending signal.
 func woken(c <-chan struct{}) bool {
 	select {
 	case <-c:

@@ -107,8 +107,9 @@ func TestNotesOmitRemovedEntities(t *testing.T) {
 	}
 }
 
-// A reload can happen at any time. Concurrent updates to remaining members are applied. Updates to
-// added or removed members are either applied or rejected as unknown.
+// Updates can arrive while a reload changes the list of members. An update to a member that is in
+// both the old and the new list must be applied. An update to an added or removed member must be
+// either applied or rejected as unknown.
 func TestUpdatesDuringReloads(t *testing.T) {
 	with, without := manyPhysicals(20), manyPhysicals(10)
 	s := newStore(t, 1, with)

@@ -14,9 +14,9 @@ import (
 	"backhand/gossip/node"
 )
 
-// arrived returns a copy of the mirrored data with all timestamps moved forward by the given
-// duration. Mirroring sends ages instead of timestamps, so this is what a target sees if its clock
-// is ahead or the delivery is delayed.
+// The arrived helper returns a copy of the mirrored data with all timestamps moved forward by the
+// given duration. Mirroring sends ages instead of timestamps, so this is what a target sees if its
+// clock is ahead or the delivery is delayed.
 func arrived(said []node.Said, later time.Duration) []node.Said {
 	all := slices.Clone(said)
 	for i := range all {

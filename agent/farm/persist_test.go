@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// kept returns a store that persists its states in dir.
+// The kept helper returns a store that saves its states in dir.
 func kept(t testing.TB, self uint64, dir string, log *slog.Logger) *Store {
 	t.Helper()
 	return newStoreOf(t, Config{Self: id(self), Layout: twoFarms(), Start: start, Dir: dir, Log: log})
@@ -188,8 +188,9 @@ func TestUnconfiguredEntitiesAreNotSaved(t *testing.T) {
 	}
 }
 
-// runs starts a store whose file writes are simulated, and must be called in a synctest bubble.
-// writes records the time of each write. While full is true, writes fail as on a full disk.
+// The runs helper starts a store whose file writes are simulated. It must be called in a synctest
+// bubble. The writes result records the time of each write. While the full result is set to true,
+// writes fail as on a full disk.
 func runs(t *testing.T, log *bytes.Buffer) (s *Store, writes *[]time.Duration, full *atomic.Bool, stop func()) {
 	begun := time.Now()
 	writes, full = new([]time.Duration), new(atomic.Bool)

@@ -11,8 +11,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// numbered returns a statistic named "n000", "n001" and so on for each number in the range [from,
-// to).
+// The numbered helper returns one statistic for each number in the range [from, to). The statistics
+// are named "n000", "n001" and so on.
 func numbered(from, to int) (all []node.Stat) {
 	for i := from; i < to; i++ {
 		all = append(all, node.Stat{Name: fmt.Sprintf("n%03d", i), Value: float64(i)})
@@ -173,7 +173,7 @@ func TestStatistics(t *testing.T) {
 	}
 }
 
-// old returns an update with statistics that are an hour old.
+// The old helper returns an update in which the given statistics are an hour old.
 func old(all []node.Stat) []node.Update {
 	for i := range all {
 		all[i].At = start.Add(-time.Hour)

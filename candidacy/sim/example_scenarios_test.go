@@ -46,8 +46,9 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// With 10 load balancers, the classic mod_backhand chain makes them all choose the same members,
-// and auto does not. The test is a shortened run of herd.toml.
+// With 10 load balancers, the classic mod_backhand chain makes all of them choose the same members
+// at the same time. The "auto" chain must avoid that. The test is a shortened run of the example
+// scenario herd.toml.
 func TestAutoAvoidsHerding(t *testing.T) {
 	lab.Long(t)
 	text, err := os.ReadFile("../../contrib/examples/herd.toml")

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// startSimulation parses a scenario and returns a simulation of its first task. The caller advances
-// the simulation by calling its step method.
+// startSimulation parses a scenario and sets up the first of the simulation runs that it defines.
+// The caller advances the simulation by calling its step method.
 func startSimulation(t *testing.T, text string) *simulation {
 	s := scenario(t, text)
 	task := s.tasks()[0]
@@ -45,8 +45,9 @@ arrivals.load = 0.85
 	}
 }
 
-// An overloaded member queues requests if the policy is a backhand chain, but not if it simulates
-// another load balancer. When the member crashes, its queued requests must end too.
+// The simulator must queue requests at an overloaded member only when it simulates backhand, since
+// the other simulated load balancers have no overload protection. When the member crashes, the
+// queued requests must end too.
 func TestOverloadProtectionQueuesRequests(t *testing.T) {
 	for policy, wantQueue := range map[string]bool{"chain = ['auto']": true, "rival = 'jsq'": false} {
 		sim := startSimulation(t, `

@@ -9,8 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Requests that compete for the slots of a simulated origin must finish at the expected times, both
-// when they share the slots and when they wait in a queue.
+// A simulated origin server has a fixed number of workers (slots). When there are more requests
+// than slots, the requests either share the slots or wait in a queue. In both modes, each request
+// must finish at the expected time.
 func TestOriginSharesItsSlots(t *testing.T) {
 	const second = int64(time.Second)
 	for _, c := range []struct {

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// all is a small scenario that uses all features.
+// The constant named all is a small scenario that uses every feature of the simulator.
 const all = `
 seeds   = [1, 2]
 warm_up = "2s"
@@ -64,8 +64,8 @@ at      = "4s"
 for     = "2s"
 `
 
-// withAll returns the scenario in the constant named all, with policies added: one for each
-// simulated rival load balancer and one for each of the given chains.
+// withAll returns the scenario that uses every feature of the simulator. It adds one balancing
+// policy for each simulated third-party load balancer, and one for each of the given chains.
 func withAll(t *testing.T, chains ...string) *Scenario {
 	t.Helper()
 	text := all
@@ -159,7 +159,7 @@ func TestPoliciesGetSameRequests(t *testing.T) {
 	}
 }
 
-// quiet is a lightly loaded cluster, in which failures are easy to see.
+// The quiet scenario is a lightly loaded cluster, in which the effects of failures are easy to see.
 const quiet = `
 warm_up = "5s"
 measure = "10s"

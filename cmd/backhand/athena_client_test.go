@@ -22,7 +22,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// runs runs a command in the test process.
+// The runs helper executes a backhand command in the test process, and returns its exit code and
+// output.
 func runs(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -30,7 +31,7 @@ func runs(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
-// answering is a fake Athena API that sends a fixed response and records the last request.
+// The answering type is a fake Athena API that sends a fixed response and records the last request.
 type answering struct {
 	*httptest.Server
 	asked, body, token string
@@ -56,8 +57,8 @@ func answers(t *testing.T, status int, kind, body string) *answering {
 
 const jsonKind = "application/json"
 
-// startEngine runs an agent with [athena] and returns its URL and configuration file. more is
-// appended to the configuration.
+// startEngine runs an agent that serves the Athena API, and returns the API's URL and the path of
+// the configuration file. The given text is appended to the configuration.
 func startEngine(t *testing.T, more string) (at, file string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -121,7 +122,7 @@ func TestAthenaURLComesFromConfig(t *testing.T) {
 	if code, out, errs := runs(t, "balance", "jobs", "--config", file); code != 0 || out != "app01\n" || a.asked != "POST /ath/balance" {
 		t.Errorf("got %d %q %q for the request %q", code, out, errs, a.asked)
 	}
-	// The command line takes precedence over the configuration.
+	// The --engine flag takes precedence over the address in the configuration file.
 	if code, _, errs := runs(t, "balance", "jobs", "--config", file, "--engine", a.URL); code != 0 || a.asked != "POST /athena/balance" {
 		t.Errorf("got %d %q for the request %q", code, errs, a.asked)
 	}
@@ -166,7 +167,8 @@ func TestAthenaClientErrorMessages(t *testing.T) {
 	}
 }
 
-// paints returns the address of a server whose malformed response contains terminal escape codes.
+// The paints helper starts a server whose malformed response contains terminal escape codes, and
+// returns its address.
 func paints(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -188,9 +190,9 @@ func paints(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// named starts a TLS server that uses httptest's certificate with "example.com" overwritten by
-// name, which must have the same length. This invalidates the signature, but clients check the name
-// before the signature.
+// The named helper starts a TLS server whose certificate is for the given name. It overwrites
+// "example.com" in httptest's certificate, so the name must have the same length. This invalidates
+// the signature, but clients check the name before the signature.
 func named(t *testing.T, name string) string {
 	t.Helper()
 	original := httptest.NewTLSServer(http.NotFoundHandler())

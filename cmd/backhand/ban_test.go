@@ -17,7 +17,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// obeyBans adds node.obey to the host's file.
+// obeyBans edits the host's configuration so that the agent accepts ban and unban commands from
+// other hosts.
 func (h *installed) obeyBans() {
 	text, err := os.ReadFile(h.file)
 	h.must(err)

@@ -234,7 +234,8 @@ type chaosTunnel struct {
 	err   atomic.Pointer[error]
 }
 
-// openTunnels opens upgraded connections until each member has at least one, or there are twenty.
+// openTunnels opens at least six upgraded connections. It continues until each member has one, or
+// until twenty are open.
 func (l *chaosLoad) openTunnels(t *testing.T, labels int) []*chaosTunnel {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -18,8 +18,8 @@ import (
 // These environment variables give an origin process its address, its name and its request log.
 const chaosOrigin, chaosLabel, chaosLog = "BACKHAND_CHAOS_ORIGIN", "BACKHAND_CHAOS_LABEL", "BACKHAND_CHAOS_LOG"
 
-// TestChaosOriginProcess is not a test. TestChaos runs this binary again with it, to get an origin
-// that can be killed.
+// TestChaosOriginProcess is not a real test. TestChaos runs it in a child process, to get an origin
+// server that can be killed.
 func TestChaosOriginProcess(t *testing.T) {
 	addr := os.Getenv(chaosOrigin)
 	if addr == "" {

@@ -19,8 +19,8 @@ import (
 	"backhand/status"
 )
 
-// chaos is a load balancer and three members with one origin each. Faults are injected while all
-// kinds of requests pass through.
+// The chaos type is a cluster of a load balancer and three members with one origin each. Tests
+// inject faults while all kinds of requests pass through the cluster.
 type chaos struct {
 	*seedCluster
 	load    *chaosLoad
@@ -118,7 +118,6 @@ func (c *chaos) says(p *lab.Process, what string) {
 	}
 }
 
-// kill kills a process.
 func (c *chaos) kill(p *lab.Process) {
 	c.t.Helper()
 	if err := p.Signal(syscall.SIGKILL); err != nil {
@@ -127,7 +126,7 @@ func (c *chaos) kill(p *lab.Process) {
 	<-p.Done()
 }
 
-// pass lets the load run for a while.
+// pass waits for the given duration while the clients keep sending requests.
 func (c *chaos) pass(d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -219,7 +218,7 @@ func (s *chaosStory) tells(part string) {
 	s.at, s.parts = append(s.at, time.Now()), append(s.parts, part)
 }
 
-// during returns the fault that was active at a given time.
+// The during method returns the fault that was active at the given time.
 func (s *chaosStory) during(at time.Time) string {
 	was := "before it began"
 	for i, from := range s.at {

@@ -55,8 +55,8 @@ type browserSetup struct {
 	// port.
 	hosts map[string]string
 	// quic lists the origins, as host:port, for which Chromium uses HTTP/3 from the first request.
-	// Because the test CA is not a public one, Chromium also ignores Alt-Svc for any host that is
-	// not listed here with some port.
+	// A host must be listed here, with any port, for Chromium to follow its Alt-Svc header, because
+	// the test CA is not a public one.
 	quic []string
 }
 

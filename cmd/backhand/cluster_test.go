@@ -22,8 +22,8 @@ import (
 	"backhand/status"
 )
 
-// seedCluster is the project's original example on lab hosts: a dedicated load balancer, two hosts
-// with Apache and mod_php, and one with nginx. All four run the agent.
+// seedCluster is a typical small cluster on lab hosts: a dedicated load balancer, two hosts with
+// Apache and mod_php, and one with nginx. All four run the agent.
 type seedCluster struct {
 	t       *testing.T
 	lab     *lab.Lab
@@ -231,7 +231,7 @@ func (l *loadRun) end() []result {
 	return l.results
 }
 
-// more waits until the given number of additional requests have finished.
+// The more helper waits until n additional requests have finished.
 func (l *loadRun) more(t *testing.T, n int) {
 	t.Helper()
 	l.mu.Lock()
@@ -247,8 +247,8 @@ func (l *loadRun) more(t *testing.T, n int) {
 	})
 }
 
-// check fails the test for every request that failed after the given time, and returns how many
-// each origin served.
+// check fails the test for every failed request that was sent after the given time. It returns how
+// many of the requests since that time each origin served.
 func check(t *testing.T, results []result, since time.Time) map[string]int {
 	t.Helper()
 	by, failed := map[string]int{}, 0
@@ -345,8 +345,8 @@ func (c *seedCluster) foreigner(t *testing.T) {
 	})
 }
 
-// startForeign starts an agent with the same cluster name but an address outside gossip.accept. It
-// accepts all hosts itself.
+// startForeign starts an agent that uses the cluster's name, but has an address outside the
+// cluster's gossip.accept. The new agent accepts beats from all hosts.
 func (c *seedCluster) startForeign(t *testing.T, h *lab.Host) {
 	file := filepath.Join(c.dir, "foreign.toml")
 	text := fmt.Sprintf(`cluster = "web"

@@ -74,7 +74,8 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 	}
 }
 
-// versioned is an agent of one version, with an origin that responds with its name.
+// The versioned type is an agent of a particular version, with an origin that responds with the
+// agent's name.
 type versioned struct{ name, program, file, dir, url string }
 
 func startVersion(t *testing.T, program, name, group, gossip string) *versioned {
@@ -119,7 +120,7 @@ address = %[2]q
 	return v
 }
 
-// sees waits until the agent sees the node in the given state.
+// The sees helper waits until the agent sees the node in the given state.
 func (v *versioned) sees(t *testing.T, name string, want status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {

@@ -22,8 +22,8 @@ import (
 	"backhand/gossip/wire"
 )
 
-// ward is a lab of three hosts. One runs "backhand doctor", and the other two run agents that have
-// a gossip key and a public status page.
+// The ward type is a lab of three hosts. One runs "backhand doctor", and the other two run agents
+// that have a gossip key and a public status page.
 type ward struct {
 	dir     string
 	program string
@@ -72,7 +72,7 @@ func (w *ward) keyFile(t *testing.T, name string, k wire.Key) string {
 	return path
 }
 
-// file writes the configuration of a host.
+// The file helper writes a configuration file for a host and returns its path.
 func (w *ward) file(t *testing.T, h *lab.Host, cluster, keys, gossip string) string {
 	t.Helper()
 	path := filepath.Join(w.dir, h.Name+".toml")
@@ -171,7 +171,8 @@ func doctorOfMulticast(t *testing.T) {
 	t.Run("host problems", w.wrongHost)
 }
 
-// good returns a valid configuration for the first host.
+// The good helper writes a valid configuration for the host that runs "backhand doctor", and
+// returns its path.
 func (w *ward) good(t *testing.T) string { return w.file(t, w.here, "web", w.keys, wardGossip) }
 
 func (w *ward) healthy(t *testing.T) {

@@ -39,7 +39,7 @@ origin = "%[7]s"
 address = "%[3]s"
 `
 
-// obeying is a set of agents on loopback that serve one farm.
+// The obeying type is a set of agents on loopback that serve one farm.
 type obeying struct {
 	t                           *testing.T
 	dir, cluster, group, origin string
@@ -86,7 +86,7 @@ func (s *obeying) at(host int, line, want string) {
 	}
 }
 
-// sees waits until an agent sees the members in the given states, sorted by name.
+// The sees helper waits until an agent sees the members in the given states, sorted by name.
 func (s *obeying) sees(a *agent.Agent, want ...string) {
 	s.t.Helper()
 	lab.Eventually(s.t, time.Minute, func() error {

@@ -28,7 +28,7 @@ type twoBalancers struct {
 	agents, keepers [4]*lab.Process
 }
 
-// manualBlock returns the manual's code block in the given language.
+// manualBlock returns the first code block in the given language from a page of the manual.
 func manualBlock(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/docs/" + page)
@@ -129,7 +129,8 @@ func (b *twoBalancers) served(address string) {
 	lab.Eventually(b.t, time.Minute, func() error { return b.get(address, time.Second) })
 }
 
-// holders returns the balancers whose kernels have the address.
+// The holders helper returns the numbers of the load balancers that have the address on a network
+// interface.
 func (b *twoBalancers) holders(address string) (all []int) {
 	for i := 1; i <= 2; i++ {
 		if ln, err := b.Host(i).Listen(b.t.Context(), "tcp", net.JoinHostPort(address, "0")); err == nil {

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// longestGap starts a request every 20 ms while the given function runs, and returns the longest
-// time without a response.
+// longestGap runs the given function, and meanwhile starts a request every 20 ms. It returns the
+// longest time without a response.
 func (b *twoBalancers) longestGap(address string, during func()) (gap time.Duration) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup

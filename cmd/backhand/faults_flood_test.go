@@ -19,10 +19,11 @@ import (
 	"backhand/gossip/wire"
 )
 
-// faultGroup is the cluster's multicast group. See seedCluster.start.
+// faultGroup is the multicast group that seedCluster.start configures for the agents.
 var faultGroup = &net.UDPAddr{IP: net.IPv4(239, 255, 221, 20), Port: 4445}
 
-// onGroup opens a socket on the host that receives from the group and sends to it.
+// onGroup opens a socket on the host that can send to and receive from the cluster's multicast
+// group.
 func onGroup(t *testing.T, h *lab.Host) *ipv4.PacketConn {
 	t.Helper()
 	c, err := h.ListenPacket(t.Context(), "udp4", "0.0.0.0:4445")

@@ -75,7 +75,8 @@ func (l *faultLoad) ends(client int, r faultResult) {
 	l.results = append(l.results, r)
 }
 
-// waits returns an error while a request that started before the given time is in flight.
+// The waits method returns an error if any request that started before the given time is still in
+// flight.
 func (l *faultLoad) waits(before time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,7 +112,8 @@ type faultSeen struct {
 	skipped  map[string]int       // longest run of requests that each member did not answer
 }
 
-// between summarizes the requests that started in the interval. All must have finished.
+// The between method summarizes the requests that started in the given interval. All of these
+// requests must have finished.
 func (l *faultLoad) between(from, to time.Time) faultSeen {
 	s := faultSeen{last: map[string]time.Time{}, skipped: map[string]int{}}
 	l.mu.Lock()
@@ -140,7 +142,7 @@ func (l *faultLoad) between(from, to time.Time) faultSeen {
 	return s
 }
 
-// finish stops the load, and fails if it made too few requests.
+// finish stops the clients, and fails the test if they made fewer than 1,000 requests.
 func (l *faultLoad) finish(t *testing.T) {
 	t.Helper()
 	l.stop()

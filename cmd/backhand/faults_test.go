@@ -122,7 +122,7 @@ func (c *faultCluster) suffer(f fault) {
 	cpu := c.cpu()
 	begin := time.Now()
 	f.begin()
-	// Allow for the commands that inject the fault, and for a busy machine.
+	// Allow extra time for the commands that injected the fault, and for delays on a busy machine.
 	slack := time.Since(begin) + 400*time.Millisecond
 	select {
 	case <-time.After(time.Until(begin.Add(f.lasts))):
@@ -229,7 +229,7 @@ func cpuOf(t *testing.T, p *lab.Process) time.Duration {
 	return time.Duration(user+system) * time.Second / 100 // USER_HZ
 }
 
-// table logs the results.
+// The table method logs the effects of all injected faults as a table.
 func (c *faultCluster) table() {
 	c.t.Logf("beats every %v, byAge 6b:\n\n| fault | nodes | noticed after s | requests failed | wrongly dropped | CPU of the front |\n"+
 		"|---|---|---|---|---|---|\n%s\n", faultBeat, strings.Join(c.rows, "\n"))

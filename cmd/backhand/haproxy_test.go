@@ -170,8 +170,8 @@ var everywhere = []string{byWeight, noWeight, fixed}
 
 func takesRequests(s server) bool { return s.admin == 0 && s.op == 2 && s.weight > 0 }
 
-// holder is an origin that responds like the origins of package agenttest, but blocks requests for
-// /hold until the test releases them.
+// The holder type is an origin server that blocks requests for /hold until the test releases them.
+// It answers other requests like the origins of package agenttest.
 type holder struct {
 	release chan struct{}
 	entered chan struct{}
@@ -229,8 +229,8 @@ func (o *holder) hold(t *testing.T, c *seedCluster, h *lab.Host, n int) {
 	}
 }
 
-// steered is an HAProxy in front of two agents, each of which has capacity for four concurrent
-// requests.
+// The steered type is an HAProxy in front of two agents, each of which has capacity for four
+// concurrent requests.
 type steered struct {
 	*seedCluster
 	*haproxy

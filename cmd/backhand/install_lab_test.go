@@ -13,14 +13,16 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// onScratchHost runs a script of testdata/host on a disposable host; see enter.sh there.
+// onScratchHost runs a script from testdata/host on a disposable host, which testdata/host/enter.sh
+// sets up.
 func onScratchHost(t *testing.T, script string, env ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "testdata/host/enter.sh", t.TempDir(), script)
 	runInNamespaces(t, cmd, env...)
 }
 
-// runInNamespaces runs cmd with its own processes, network and mounts, all of which end with it.
+// runInNamespaces runs cmd in new PID, network and mount namespaces, which are removed when cmd
+// exits.
 func runInNamespaces(t *testing.T, cmd *exec.Cmd, env ...string) {
 	t.Helper()
 	cmd.Env = append(env, "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root")

@@ -28,9 +28,9 @@ import (
 	"backhand/status"
 )
 
-// installed is a simulated host on loopback. It has an origin, a configuration file, and a symlink
-// to the agent's binary that a test can point at another version. Processes that an agent starts
-// stay in its process group, and are killed when the test ends.
+// The installed type is a simulated host on loopback. It has an origin, a configuration file, and a
+// symlink to the agent's binary that a test can point at another version. Processes that an agent
+// starts stay in its process group, and are killed when the test ends.
 type installed struct {
 	t               *testing.T
 	name            string
@@ -120,9 +120,9 @@ func (h *installed) link(program string) {
 	h.must(os.Rename(h.program+".new", h.program))
 }
 
-// launch runs the shell commands in before and then starts the agent, which inherits the given
-// files. The returned function signals all of the agent's processes, and waits for the first one to
-// exit.
+// launch starts the agent from a shell that first runs the given commands. The agent inherits the
+// given files. The returned function signals all of the agent's processes, and waits for the
+// original process to exit.
 func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	cmd := exec.Command("sh", "-ec", before+"\n"+`exec "$0" run --config "$1" >>"$2/log" 2>&1`, h.program, h.file, h.dir)
@@ -138,7 +138,8 @@ func (h *installed) launch(before string, files ...*os.File) (stop func(syscall.
 	return stop
 }
 
-// start is like launch, but waits until the agent is running.
+// start launches the agent and waits until it is running. The returned function stops the agent
+// with a signal.
 func (h *installed) start(before string, files ...*os.File) (stop func(syscall.Signal)) {
 	h.t.Helper()
 	starts := strings.Count(h.logged(), "msg=running")
@@ -192,7 +193,8 @@ func (h *installed) command(args ...string) (int, string) {
 	return code, out.String()
 }
 
-// do is like command, but the command must succeed.
+// The do helper runs a backhand command for this agent and returns its output. The test fails if
+// the command fails.
 func (h *installed) do(args ...string) string {
 	h.t.Helper()
 	code, out := h.command(args...)
@@ -220,7 +222,7 @@ func (h *installed) finds(kind string) bool {
 	return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool { return f.Kind == kind })
 }
 
-// sees waits until the agent sees all the given hosts in the given state.
+// The sees helper waits until the agent sees all the given hosts in the given state.
 func (h *installed) sees(want status.State, others ...*installed) {
 	h.t.Helper()
 	for _, o := range others {
@@ -252,8 +254,8 @@ func (h *installed) get(url string) string {
 	return body
 }
 
-// begin sends a non-idempotent request to h, and returns once it has reached the origin of the host
-// at. The channel receives the response later.
+// begin sends a POST to h, and returns once the request has reached the origin of the given host.
+// The returned channel receives the response later.
 func (h *installed) begin(path string, at *installed) <-chan string {
 	h.t.Helper()
 	answer := make(chan string, 1)
@@ -272,8 +274,8 @@ func (h *installed) begin(path string, at *installed) <-chan string {
 	return answer
 }
 
-// customers sends POSTs, which are never retried, to each host. One client reuses its connection,
-// and one opens a new one per request.
+// The customers type sends a steady stream of POSTs, which are never retried, to each host. One
+// client reuses its connection, and another opens a new connection for each request.
 type customers struct {
 	served, failed atomic.Int64
 	longest        atomic.Int64 // the longest wait, in ns
@@ -310,7 +312,7 @@ func (c *customers) order(t *testing.T, client *http.Client, h *installed) {
 	}
 }
 
-// goOn waits until more requests have been served.
+// goOn waits until 20 more requests have been served.
 func (c *customers) goOn(h *installed) {
 	h.t.Helper()
 	want := c.served.Load() + 20

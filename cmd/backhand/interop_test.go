@@ -23,7 +23,8 @@ import (
 // apacheGroup is the multicast group to which Apache sends its heartbeats in these tests.
 const apacheGroup = "239.0.1.1:27999"
 
-// neighbourhood is a lab with a load balancer, members and a visitor. Only some of them run agents.
+// The neighbourhood helper creates a lab with a load balancer, the given number of members and a
+// client host. It starts no agents.
 func neighbourhood(t *testing.T, members int) *seedCluster {
 	l := lab.New(t, members+2)
 	c := &seedCluster{
@@ -55,8 +56,8 @@ func startHeartbeatApache(t *testing.T, h *lab.Host, config string) *agenttest.O
 	})
 }
 
-// whoami requests a URL from the visitor's host. It returns the server that responded, or "" if the
-// status is not 200.
+// whoami requests a URL with the given client. It returns the name of the server that responded, or
+// "" if the status is not 200.
 func (c *seedCluster) whoami(client *http.Client, url string) (label string, code int, err error) {
 	res, err := client.Get(url)
 	if err != nil {
@@ -188,13 +189,13 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 	})
 }
 
-// startHeartmonitorApache starts a real Apache as the manual describes. It balances /app/ over the
-// second and the first member by their heartbeats. It returns the file in which mod_heartmonitor
-// stores them.
+// startHeartmonitorApache starts a real Apache, configured as in the manual. Apache balances /app/
+// over two members according to their heartbeats, and lists the first member last. The function
+// returns the file in which mod_heartmonitor stores the heartbeats.
 func startHeartmonitorApache(t *testing.T, h *lab.Host) (storage string) {
 	t.Helper()
 	multicastRoute(t, h)
-	// Apache's user must write here, but cannot enter the parent of t.TempDir.
+	// Apache's user must be able to write to this directory. That user cannot enter t.TempDir.
 	dir, err := os.MkdirTemp("", "backhand-heartmonitor-")
 	if err != nil {
 		t.Fatal(err)

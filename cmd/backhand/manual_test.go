@@ -70,7 +70,8 @@ func findSharedFlags() (items []string) {
 	return items
 }
 
-// listFlags describes a command's own flags, and only names the shared ones.
+// listFlags returns a Markdown list that describes a command's flags. Flags that are shared with
+// other commands are listed by name only.
 func listFlags(flags []cli.Flag, shared []string) string {
 	var list string
 	var names []string

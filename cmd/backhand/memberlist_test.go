@@ -20,8 +20,8 @@ import (
 	"backhand/status"
 )
 
-// cloud is two networks joined by a router that does not forward multicast, with an agent on each
-// host.
+// The cloud type is a lab of two networks, joined by a router that does not forward multicast. Each
+// host runs an agent.
 type cloud struct {
 	t       *testing.T
 	hosts   []*lab.Host // two in each network
@@ -107,8 +107,8 @@ func (c *cloud) allSee(t *testing.T, hosts []*lab.Host, state status.State) {
 	}
 }
 
-// stay checks that the agents on the hosts keep seeing each other as up for the duration d. A
-// single check is not enough, because memberlist takes seconds to declare a node dead.
+// The stay helper checks that the agents on the hosts keep seeing each other as up for the duration
+// d. A single check is not enough, because memberlist takes seconds to declare a node dead.
 func (c *cloud) stay(t *testing.T, hosts []*lab.Host, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -191,7 +191,8 @@ func serveName(t *testing.T, h *lab.Host, name string) {
 	t.Cleanup(func() { s.Close() })
 }
 
-// sees returns an error unless the agent on a host sees all the given hosts in the given state.
+// The sees helper returns an error unless the agent on a host sees all the given hosts in the given
+// state.
 func sees(t *testing.T, h *lab.Host, want []*lab.Host, state status.State) error {
 	t.Helper()
 	res, err := h.HTTPClient(t).Get("http://" + h.Addr.String() + "/backhand/view.json")

@@ -113,7 +113,7 @@ func (m *mirrorLab) tell(i int, update string) {
 	}
 }
 
-// knows waits until an agent reports the wanted states for all static servers.
+// The knows helper waits until agent i reports the wanted states for all static servers.
 func (m *mirrorLab) knows(i int, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -121,7 +121,7 @@ func (m *mirrorLab) knows(i int, want string) {
 	})
 }
 
-// says returns an error unless an agent reports the wanted states for all static servers.
+// The says helper returns an error unless agent i reports the wanted states for all static servers.
 func (m *mirrorLab) says(i int, want string) error {
 	_, got, err := m.ask(i, "status/phys?E"+url.PathEscape(`f="%h %o %u %i %l\n"`))
 	if err == nil && got != want {
@@ -130,8 +130,8 @@ func (m *mirrorLab) says(i int, want string) error {
 	return err
 }
 
-// fed sends an update to the primary agent repeatedly, as a monitoring program would, until agent i
-// reports the wanted states.
+// The fed helper sends an update to the primary agent repeatedly, as a monitoring program would,
+// until agent i reports the wanted states.
 func (m *mirrorLab) fed(i int, update, want string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -140,7 +140,7 @@ func (m *mirrorLab) fed(i int, update, want string) {
 	})
 }
 
-// chooses waits until an agent chooses from exactly the given members.
+// The chooses helper waits until a balance query to agent i returns exactly the given members.
 func (m *mirrorLab) chooses(i int, want ...string) {
 	m.t.Helper()
 	lab.Eventually(m.t, 10*time.Second, func() error {
@@ -159,7 +159,8 @@ func (m *mirrorLab) chooses(i int, want ...string) {
 
 // A secondary agent must learn the members' states and statistics through mirroring alone, as
 // mod_athena documents. The secondary gets no direct updates, and expect_update expires before
-// mirroring starts. So a member can be marked in there only because of mirrored data.
+// mirroring starts. So only mirrored data can change a member's state on the secondary from "out"
+// to "in".
 func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m := newMirrorLab(t, "3s")
 	m.start(0)
@@ -169,7 +170,8 @@ func TestAthena19MirrorFeedsASecondEngineOverHTTPOnly(t *testing.T) {
 	m.tell(0, push)
 	m.tell(0, "update/phys?h=app02,o=off,r=disks;h=app03,u=down,r=net")
 
-	// The target refuses, because mirroring is not enabled.
+	// The secondary agent must reject the mirrored data, because its configuration does not enable
+	// mirroring.
 	lab.Eventually(t, 10*time.Second, func() error {
 		_, got, err := m.ask(0, "status/engine?f=%M")
 		if err == nil && !strings.Contains(got, "status 403: mirroring is not enabled") {

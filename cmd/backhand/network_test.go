@@ -86,8 +86,8 @@ func (a *labAgent) view(t *testing.T) status.View {
 	return v
 }
 
-// sees returns an error unless the agent sees all the given agents, except itself, in the given
-// state.
+// The sees helper returns an error unless the agent sees all the given agents, except itself, in
+// the given state.
 func (a *labAgent) sees(t *testing.T, want status.State, others ...*labAgent) error {
 	t.Helper()
 	v := a.view(t)
@@ -119,7 +119,7 @@ func (a *labAgent) heardSince(t *testing.T, o *labAgent, then time.Time) error {
 	return nil
 }
 
-// finds returns an error unless the agent's findings have exactly the given kinds.
+// The finds helper returns an error unless the agent's findings have exactly the given kinds.
 func (a *labAgent) finds(t *testing.T, kinds ...string) error {
 	t.Helper()
 	var got []string

@@ -23,7 +23,8 @@ func TestReleaseInUse(t *testing.T) {
 		"DIST=" + dist, "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000",
 		"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off",
 	}
-	// Without git there is no tag, so the version must come from the source.
+	// Build without git in PATH. The script then cannot read a tag, and must take the version from
+	// the source code.
 	out := shellIn(t, "../..", `contrib/package/build "" "$DIST"`, append(env, "PATH="+pathWithout(t, "git", "rpmbuild"))...)
 	if !strings.Contains(out, "skipping the rpm") || !strings.Contains(out, " backhand_"+release+"_") {
 		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
@@ -46,7 +47,8 @@ func pathWithout(t *testing.T, names ...string) string {
 	return dir
 }
 
-// runWithPodman runs a script of testdata/containers; see enter.sh there.
+// runWithPodman runs a script from testdata/containers in the environment that
+// testdata/containers/enter.sh sets up.
 func runWithPodman(t *testing.T, script, dist string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", "testdata/containers/enter.sh", t.TempDir(), script)

@@ -34,8 +34,8 @@ func smallDisk(h *installed) string {
 	return fmt.Sprintf("/proc/%d/root%s", p.Pid(), dir)
 }
 
-// memory returns the state that the agent must persist: its ID, whether it is draining, and the
-// first static server's state and reason.
+// The memory helper returns the state that the agent must persist: its ID, whether it is draining,
+// and the first static server's state and reason.
 func (h *installed) memory(engine string) string {
 	h.t.Helper()
 	return fmt.Sprint(h.view().Agent.ID, " ", h.view().Agent.State, " ", h.get(engine+"status/phys?h=app0,f=%o:%r"))
@@ -74,8 +74,8 @@ func TestDiskFillsUpWhileItRuns(t *testing.T) {
 	load.leave()
 	keeps("killed on a full disk")
 
-	// Use up the disk space that the agent reserves for its state too. Until there is space again,
-	// each upgrade must pass the unsaved state to the new process.
+	// Also fill the disk space that the agent has reserved for its state. Until there is space
+	// again, each upgrade must pass the unsaved state to the new process.
 	h.until("it reports that it cannot write", func() bool {
 		_ = os.Remove(filepath.Join(h.state, "reserve"))
 		fill(fmt.Sprint("b", rand.Int()))

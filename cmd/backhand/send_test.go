@@ -120,8 +120,8 @@ func TestRunStatsCommand(t *testing.T) {
 	}
 }
 
-// steady is a fake source of host metrics. It returns constant values, and counts how often it is
-// sampled.
+// The steady type is a fake source of host metrics. It returns constant values, and counts how
+// often it is sampled.
 type steady struct{ looks int }
 
 func (s *steady) Sample(time.Time) (node.Stats, error) {

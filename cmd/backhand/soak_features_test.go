@@ -148,8 +148,8 @@ func serveSoakAuth(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Set-Cookie", "session=renewed")
 }
 
-// addFeatureHeaders makes a request come from a new client, who has a session and accepts a
-// compressed response.
+// addFeatureHeaders sets headers that give a request a random client address and a session cookie,
+// and ask for a compressed response.
 func addFeatureHeaders(h http.Header) http.Header {
 	h.Set("Forwarded", fmt.Sprintf("for=10.%d.%d.%d;proto=https", rand.N(256), rand.N(256), rand.N(256)))
 	h.Set("Cookie", "session=1")

@@ -69,7 +69,8 @@ type soakSession struct {
 	socket *websocket.Conn // nil between WebSockets
 }
 
-// connect returns a session for each transport. Their HTTP connections last until ctx ends.
+// connect returns a client session for each transport. The sessions' HTTP connections stay open
+// until ctx ends.
 func (l *soakLoad) connect(ctx context.Context) map[string]soakSession {
 	overHTTP := func(http2, secure, keepAlive bool) soakSession {
 		tr := &http.Transport{Protocols: new(http.Protocols), DisableKeepAlives: !keepAlive, DisableCompression: true}
@@ -112,7 +113,8 @@ func (l *soakLoad) connect(ctx context.Context) map[string]soakSession {
 // however busy the machine is.
 const minSoakOperations = 10
 
-// start starts the clients. stop waits for them and closes their connections.
+// start starts the clients. The returned function waits for the clients to finish and closes their
+// connections.
 func (l *soakLoad) start() (stop func()) {
 	var wg sync.WaitGroup
 	var stopped atomic.Bool
@@ -160,7 +162,8 @@ const (
 	abortDownload // after the first bytes
 )
 
-// soakSites are the hosts and paths under which the origins' pages appear.
+// soakSites lists the host names and path prefixes through which clients can reach the origin
+// servers.
 var soakSites = []struct{ host, prefix string }{
 	{"h1.test", ""},
 	{"h2c.test", ""},

@@ -67,7 +67,8 @@ func echoWebSocket(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// echoGRPC returns each message, and the call's x-id as a trailer.
+// echoGRPC is a gRPC handler that sends each message back, and returns the call's x-id header as a
+// trailer.
 func echoGRPC(_ any, stream grpc.ServerStream) error {
 	stream.SetTrailer(metadata.MD{"x-id": metadata.ValueFromIncomingContext(stream.Context(), "x-id")})
 	for {

@@ -28,7 +28,8 @@ var (
 	soakRate     = flag.Int("soak-rate", 20, "operations per second of each client in TestSoak")
 )
 
-// soakCluster is three agents that all have origins. Clients use only the first one, the front.
+// soakCluster is three agents that each have an origin server. Clients connect only to the first
+// agent, which acts as the load balancer.
 type soakCluster struct {
 	t          *testing.T
 	agents     []*installed
@@ -82,7 +83,7 @@ func writeSoakCertificate(h *installed, roots *x509.CertPool) (path string) {
 	return path
 }
 
-// writeConfig writes a configuration that differs from the previous one.
+// writeConfig writes a host's configuration file. Each call writes slightly different contents.
 func (c *soakCluster) writeConfig(h *installed) {
 	c.generation++
 	text := ""
@@ -102,7 +103,8 @@ func (c *soakCluster) writeConfig(h *installed) {
 	h.obeyBans()
 }
 
-// round runs the load for at least d. Meanwhile it reloads each agent, or upgrades it.
+// round sends requests for at least the duration d. Meanwhile it reloads each agent in turn, or
+// upgrades each one if upgrade is true.
 func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 	for _, h := range c.agents {
 		h.must(os.Truncate(filepath.Join(h.dir, "access"), 0))
@@ -211,10 +213,10 @@ func (c *soakCluster) checkFlat(baseline []soakUsage) (usage []soakUsage) {
 }
 
 // TestSoak sends a mix of protocols and optional features through three agents, and checks every
-// response. After each round of load it compares the agents' resources with a baseline.
+// response. After each round of load it compares the agents' resource use with a baseline.
 //
-// An upgrade resets the resources and would hide a leak. So upgrades end after the first quarter of
-// the rounds, and the same processes serve all the others.
+// An upgrade starts a new process, which would hide a leak. The agents are therefore upgraded only
+// in the first quarter of the rounds.
 func TestSoak(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -17,8 +17,8 @@ import (
 	"backhand/status"
 )
 
-// An agent starts before its host has an address, serves what it can reach, and joins the cluster
-// once the address appears.
+// An agent that starts before its host has an IP address must still serve what it can reach, and
+// must join the cluster once the address appears.
 func TestStartBeforeHostHasAddress(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")
 	l := lab.New(t, 2)

@@ -30,8 +30,8 @@ const readRows = `[...document.querySelectorAll("tr[data-name]")].map(r => ({
 	colour: getComputedStyle(r).backgroundColor.match(/\d+/g).slice(0, 3).map(Number),
 }))`
 
-// page checks the status page in Chromium. It must have a row for each of the three members, with
-// the states in want. A stale row must be red.
+// The page helper checks the status page in Chromium. The page must have a row for each of the
+// three members, with the states in want. A stale row must be red.
 func (c *seedCluster) page(t *testing.T, want map[string]string) {
 	lab.Need(t, "chromium")
 	url := "http://" + c.front.Forward(t, c.front.Addr.String()+":80") + "/backhand/"

@@ -66,7 +66,7 @@ chain = ["byAge", "byRandom"]
 	return n
 }
 
-// sees waits until the agent's view meets the condition.
+// The sees helper waits until the agent's view meets the condition.
 func (n *mapNode) sees(t *testing.T, what string, is func(status.View) bool) (v status.View) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() (err error) {
@@ -151,8 +151,8 @@ func TestStatusPage(t *testing.T) {
 			www1.signal(t, syscall.SIGCONT)
 			shows("#map", `^map as seen by www1.* 2 of 3 `, 0)
 			www1.signal(t, end)
-			// The page must show that it has no data and point to www2, without its usual
-			// assessment of the cluster.
+			// The page must say that it has no data and refer to the status page of www2. It must
+			// not show its usual assessment of the cluster.
 			shows("#map", `^No data.* see the status page of www2\. \d`, 4*time.Second)
 		}
 		return nil
@@ -217,7 +217,7 @@ func startPrometheus(t *testing.T, targets ...string) prometheusAt {
 	return prometheusAt(addr)
 }
 
-// has waits until a query has a result.
+// The has helper waits until a Prometheus query returns a result.
 func (p prometheusAt) has(t *testing.T, query string) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() error {

@@ -58,7 +58,7 @@ accept = ["fd58:4::/64", "10.58.4.0/24"]`},
 	}
 }
 
-// serves starts the agents and runs the load.
+// The serves method starts the agents and sends requests through the cluster.
 func (tc *transportCase) serves(t *testing.T, l *lab.Lab) {
 	program, dir := agenttest.BuildAgent(t), t.TempDir()
 	front, visitor := l.Host(1), l.Host(4)
@@ -134,7 +134,7 @@ func (tc *transportCase) seesMembers(t *testing.T, visitor *lab.Host, base strin
 	})
 }
 
-// viewAt returns an agent's view.
+// viewAt fetches the cluster status from the agent at the given base URL.
 func viewAt(client *http.Client, base string) (v status.View, err error) {
 	res, err := client.Get(base + "/backhand/view.json")
 	if err != nil {
@@ -144,7 +144,7 @@ func viewAt(client *http.Client, base string) (v status.View, err error) {
 	return v, json.NewDecoder(res.Body).Decode(&v)
 }
 
-// pass lets a load run for a while.
+// pass waits for the given duration while the clients keep sending requests.
 func pass(t *testing.T, d time.Duration) {
 	select {
 	case <-time.After(d):

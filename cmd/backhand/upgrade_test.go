@@ -47,8 +47,8 @@ func TestUpgradeDuringDownload(t *testing.T) {
 	h.must(err)
 	conn.Close()
 
-	// The original process is still running. It must not block a restart of the agent, nor remove
-	// the new agent's files when it finally exits.
+	// The process from before the upgrades is still serving a download. It must not block a restart
+	// of the agent, nor remove the new agent's files when it finally exits.
 	last := h.pid()
 	h.must(syscall.Kill(last, syscall.SIGTERM))
 	h.until("the agent has ended", func() bool { return hasEnded(last) })
@@ -236,8 +236,8 @@ func (h *installed) socket() *os.File {
 	return f
 }
 
-// hopping returns a configuration that forwards every request, with a signature, to the agent on
-// another host. The caller must append the settings for a gossip transport.
+// The hopping helper returns a configuration that signs every request and forwards it to the agent
+// on another host. The caller must append the settings for a gossip transport.
 func hopping(t *testing.T, interval string) string {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if out, err := exec.Command(agenttest.BuildAgent(t), "keygen", keys).CombinedOutput(); err != nil {

@@ -170,7 +170,8 @@ func (c *wildcardCA) acmeTable() string {
 	return fmt.Sprintf("[acme]\ndirectory = 'https://%s/dir'\nca = '%s/ca.pem'\nsecret = '%[2]s/secret'\n", c.host.Addr, c.dir)
 }
 
-// dnsTable returns [acme.dns] for *.example.com, with or without credentials.
+// dnsTable returns an [acme.dns] table for *.example.com. If credentials is true, the table
+// includes the key for updating the DNS zone.
 func (c *wildcardCA) dnsTable(credentials bool) string {
 	text := "[acme.dns]\nwildcards = ['*.example.com']\n"
 	if credentials {
@@ -180,7 +181,7 @@ func (c *wildcardCA) dnsTable(credentials bool) string {
 	return text
 }
 
-// renew makes the CA advise the immediate renewal of leaf.
+// renew makes the CA tell its clients to renew the given certificate immediately.
 func (c *wildcardCA) renew(leaf *x509.Certificate) {
 	c.t.Helper()
 	from := time.Now().Add(-time.Hour)

@@ -52,7 +52,8 @@ func origin(body string, addrs []string) error {
 	return <-failed
 }
 
-// newTestBench returns a bench with short runs and a Go origin that serves only the small bodies.
+// newTestBench returns a benchmark runner that is configured for short runs. Its origin server is
+// written in Go and serves only the small response bodies.
 func newTestBench(t *testing.T, args ...string) *bench {
 	t.Helper()
 	opt, _, err := parseFlags(append([]string{"-tests", "k64,browser,h3", "-reps", "1", "-secs", "0.4"}, args...), io.Discard)
@@ -105,8 +106,8 @@ func (l *logger) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Every row of the benchmark must run with a backhand binary built from this repository. This also
-// checks that backhand accepts the generated configuration files.
+// Every benchmark configuration (a row of the result table) must run with a backhand binary built
+// from this repository. This also checks that backhand accepts the generated configuration files.
 func TestEveryRow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds backhand, skipped by -short")
@@ -181,7 +182,8 @@ func TestOtherProxies(t *testing.T) {
 	}
 }
 
-// A proxy that sends bad responses, or none, is detected, and its results are excluded.
+// The benchmark must detect a proxy that sends bad responses or does not respond, and must exclude
+// that proxy's results.
 func TestBadProxies(t *testing.T) {
 	b := newTestBench(t)
 	if err := b.startOrigin(t.Context()); err != nil {

@@ -26,8 +26,8 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// samplesOf returns one sample for each value in figures, as if from successive repetitions. The
-// value is stored as the metric named key.
+// samplesOf returns one benchmark sample for each value in the figures argument, as if from
+// successive repetitions. The key argument names the metric that holds the value.
 func samplesOf(row, test, proxy, key string, figures ...float64) (all []sample) {
 	for rep, v := range figures {
 		all = append(all, sample{Row: row, Test: test, Proxy: proxy, Rep: rep, Values: map[string]float64{key: v}})

@@ -15,7 +15,7 @@ import (
 )
 
 // These settings shorten the balancing benchmark to two minutes. Each policy runs for only a few
-// seconds, and requests take twice as long as usual, which halves the CPU time. Such short runs are
+// seconds. Requests take twice as long as usual, so only half as many are sent. Such short runs are
 // imprecise, so use the testbed command for real results.
 const (
 	shortMean    = "100ms"
@@ -71,7 +71,8 @@ func checkPoliciesServe(t *testing.T, policies ...string) {
 	}
 }
 
-// One of four members fails. byRandom sends it a full share of the requests, and auto only a few.
+// One of four members responds with errors. The byRandom policy must keep sending that member its
+// full share of the requests, while the "auto" policy must send it only a few.
 func TestFailingMemberIsDetected(t *testing.T) {
 	r := command(t, "-scenarios", keyError, "-members", "4", "-slow", "0", "-load", ".3", "-secs", "3", "-warm", "1", "-policies", keyRandom+","+keyAuto)
 	random, auto := r.at(t, keyRandom), r.at(t, keyAuto)
@@ -83,9 +84,9 @@ func TestFailingMemberIsDetected(t *testing.T) {
 	}
 }
 
-// compareAuto measures auto and the given policy with four load balancers, and passes both results
-// to check. If check fails and the machine was too busy for a valid measurement, it measures again.
-// A busy machine hurts auto most, so a passing result always counts.
+// compareAuto benchmarks the "auto" policy and the given policy with four load balancers, and
+// passes both results to the check function. If the check fails and the machine was too busy for a
+// valid measurement, compareAuto tries again, up to three times in total.
 func compareAuto(t *testing.T, policy string, check func(auto, other sample) error) {
 	t.Helper()
 	var err error
@@ -115,7 +116,7 @@ type results struct {
 	Loss               []lossRow
 }
 
-// of returns the sample of a policy, or an empty one.
+// The of method returns the sample for the given policy, or an empty sample if there is none.
 func (all samples) of(policy string) sample {
 	for _, s := range all {
 		if s.Policy == policy {

@@ -62,7 +62,7 @@ func newTestbed(t *testing.T, peers ...string) *testbed {
 	return b
 }
 
-// start starts an agent without a web server until the test ends.
+// start starts an agent that has no web server. The agent runs until the test ends.
 func (b *testbed) start(id byte, a netip.AddrPort) {
 	g, err := gossip.New(gossip.Config{
 		Cluster: "web", ID: node.ID{id}, Boot: 1, Accept: []netip.Prefix{prefix("10.58.4.0/24")},
@@ -117,7 +117,7 @@ func (b *testbed) examine() *Report {
 	return Judge(b.x.facts)
 }
 
-// states returns the result of each check.
+// The states helper returns the result of each check in the doctor's report.
 func states(r *Report) map[string]State {
 	all := map[string]State{}
 	for _, c := range r.Checks {
@@ -145,8 +145,8 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 		if l := f.Links[0]; l.Sent != 5 || l.Own != 5 { // beats are sent at 0, 0.2, 0.4, 1.4 and 2.4 s
 			t.Errorf("sent %d beats and received %d back, want 5 of each", l.Sent, l.Own)
 		}
-		// The doctor announces itself as a leaving node without farms, so that no peer sends it
-		// requests.
+		// The doctor command must announce itself as a node that is leaving and serves no farms, so
+		// that no peer sends it requests.
 		for from, g := range b.peers {
 			nodes := g.Nodes(time.Now())
 			i := slices.IndexFunc(nodes, func(n *node.Node) bool { return n.ID == b.x.doctorID })

@@ -15,7 +15,8 @@ func prefix(s string) netip.Prefix     { return netip.MustParsePrefix(s) }
 
 const groupText = "239.255.221.20:4445,1"
 
-// www returns the information that the doctor would have received from the peer at 10.58.4.i.
+// The www helper returns what the doctor command would have learned from the beats of one peer. The
+// argument is the last byte of the peer's address, which is in 10.58.4.0/24.
 func www(i byte) Heard {
 	a := netip.AddrFrom4([4]byte{10, 58, 4, i})
 	return Heard{
@@ -23,16 +24,16 @@ func www(i byte) Heard {
 	}
 }
 
-// beats returns a Source that has sent n datagrams of kind k from the given address. For accepted
-// beats, the nodes argument lists the nodes that sent them.
+// The beats helper returns a Source that has sent n datagrams of kind k from the given address. If
+// the datagrams are accepted beats, the nodes argument lists the nodes that sent them.
 func beats(from string, k datagramKind, n int, nodes ...Heard) Source {
 	s := Source{From: addr(from), Nodes: nodes}
 	s.Count[k] = n
 	return s
 }
 
-// healthy returns the Facts that the doctor would collect on a host, www1, with a working network.
-// The host exchanges beats with www2 and www3 but does not run an agent.
+// The healthy helper returns the Facts that the doctor command would collect on a host with a
+// working network. The host, www1, exchanges beats with www2 and www3 but does not run an agent.
 func healthy() *Facts {
 	const up = net.FlagUp | net.FlagRunning
 	group, err := gossip.ParseDestination(groupText)

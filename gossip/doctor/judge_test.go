@@ -18,8 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/judge.txt")
 
-// judged holds the test cases for Judge. Each case modifies the Facts of a healthy host and lists
-// the checks that must then fail. The expected reports are in testdata/judge.txt.
+// The judged table holds the test cases for Judge. Each case modifies the Facts of a healthy host
+// and lists the checks that must then fail. The expected reports are in testdata/judge.txt.
 var judged = []struct {
 	name   string
 	change func(f *Facts)
@@ -238,7 +238,7 @@ var judged = []struct {
 	}, "identity hears"},
 }
 
-// second adds a second interface to the host.
+// The second method adds another network interface to the host.
 func (f *Facts) second() *Facts {
 	f.Interfaces = append(f.Interfaces, Interface{
 		Name: "eth1", Flags: net.FlagUp | net.FlagRunning | net.FlagMulticast, MTU: 1500, Addrs: []netip.Prefix{prefix("10.9.9.1/24")},
@@ -262,7 +262,8 @@ func (f *Facts) withKey(id uint8) *Facts {
 	return f
 }
 
-// unreadable replaces each peer's beats with datagrams of kind k that carry the given key ID.
+// The unreadable method replaces each peer's beats with datagrams that the doctor cannot read. The
+// datagrams are of kind k and carry the given encryption key ID.
 func (f *Facts) unreadable(k datagramKind, key uint8) *Facts {
 	f.Answers = nil
 	for i, s := range f.Links[0].Sources {
@@ -282,7 +283,8 @@ func (f *Facts) withoutPeersButAnswers() *Facts {
 	return f
 }
 
-// toPeers switches from multicast to unicast with gossip.peers.
+// toPeers changes f to describe a host that sends its beats by unicast, as configured with the
+// gossip.peers setting, instead of by multicast.
 func (f *Facts) toPeers() *Facts {
 	f.Send, f.Listen = nil, addrPort("10.58.4.1:4445")
 	f.Config.Peers = []gossip.Peer{{Host: "10.58.4.2", Port: 4445}, {Host: "web.example.com", Port: 4445}}
@@ -296,8 +298,8 @@ func (f *Facts) toPeers() *Facts {
 	return f
 }
 
-// toSeeds changes f to use the memberlist transport with the seeds 10.58.4.2 and 10.58.4.3. Each
-// argument is the error from dialing one seed, or empty for success.
+// toSeeds changes f to use the memberlist transport with the seed nodes 10.58.4.2 and 10.58.4.3.
+// The two arguments are the errors from dialing these nodes. An empty string means success.
 func (f *Facts) toSeeds(two, three string) *Facts {
 	f.Send, f.Links = nil, nil
 	f.Members = true

@@ -62,8 +62,8 @@ func TestParseStatusPage(t *testing.T) {
 	}
 }
 
-// A peer's status page is untrusted, so the parser must keep only a few of its counters of dropped
-// datagrams and must truncate their names.
+// A peer's status page is untrusted input. If the page lists many counters of dropped datagrams,
+// the parser must keep only a few counters and must truncate long counter names.
 func TestParseStatusPageIsBounded(t *testing.T) {
 	counts := strings.Repeat(`{"name": "`+strings.Repeat("x", 1000)+`", "n": 1},`, 1000)
 	var a Answer

@@ -117,7 +117,8 @@ func TestDatagramCounter(t *testing.T) {
 	}
 }
 
-// Untrusted senders cannot make the counter grow without limit, and the overflow is recorded.
+// The datagram counter must track only a limited number of source addresses and nodes, because
+// senders are untrusted. It must record that it has reached the limit.
 func TestDatagramCounterIsBounded(t *testing.T) {
 	x := &examination{facts: healthy(), doctorID: node.ID{99}}
 	y := x.newDatagramCounter()

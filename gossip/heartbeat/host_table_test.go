@@ -27,7 +27,7 @@ func webTable() *hostTable {
 	return t
 }
 
-// names returns the sorted names of the hosts that the table reports in addition to the given
+// The names helper returns the sorted names of the hosts that the table adds to the given list of
 // nodes.
 func names(t *hostTable, now time.Time, nodes ...*node.Node) []string {
 	var out []string
@@ -46,7 +46,8 @@ func TestHostBecomesANode(t *testing.T) {
 	if len(nodes) != 1 {
 		t.Fatalf("got %d nodes, want 1", len(nodes))
 	}
-	// The ID must be the same on all agents and versions, because sessions and hashes depend on it.
+	// The ID that is derived for a host must be the same on all agents and in all versions, because
+	// sticky sessions and hash-based balancing depend on it.
 	id, err := node.ParseID("91ab08d1494267a6d2eb5f2c2745844c")
 	if err != nil {
 		t.Fatal(err)

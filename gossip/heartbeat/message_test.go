@@ -142,8 +142,8 @@ func FuzzParse(f *testing.F) {
 		if again, err := Parse(m.Append(nil)); err != nil || again != m {
 			t.Errorf("%q parses as %+v, but the round trip gives %+v, %v", b, m, again, err)
 		}
-		// Ignore the error: url.ParseQuery skips malformed pairs and still returns the three
-		// checked below.
+		// The error can be ignored. url.ParseQuery skips malformed pairs, but still returns the
+		// values of "v", "ready" and "busy", which are checked below.
 		q, _ := url.ParseQuery(strings.ReplaceAll(string(b), ";", "%3B"))
 		if q.Get("v") != "1" || q.Get("ready") != strconv.Itoa(m.Ready) || q.Get("busy") != strconv.Itoa(m.Busy) {
 			t.Errorf("%q parses as %+v, but url.ParseQuery gives %v", b, m, q)

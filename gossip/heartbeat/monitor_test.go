@@ -87,7 +87,7 @@ func (f *fixture) inject(from, text string) {
 	synctest.Wait()
 }
 
-// known returns the names of the other hosts, as an agent would list them.
+// The known method returns the names of the other hosts that the Monitor has discovered.
 func (f *fixture) known() string {
 	self := &node.Node{ID: node.NewID(), Addr: netip.MustParseAddrPort("10.58.4.1:80")}
 	var out []string
@@ -192,7 +192,8 @@ func TestHostWithoutWorkersStopsAnnouncing(t *testing.T) {
 	})
 }
 
-// receiveNow returns a datagram that has already arrived, or else closes the transport.
+// receiveNow returns a datagram that has already arrived. If there is none, it closes the transport
+// and returns the resulting error.
 func receiveNow(t gossip.Transport, b []byte) (n int, from netip.AddrPort, err error) {
 	done := make(chan struct{})
 	go func() {
@@ -286,7 +287,7 @@ func TestSetReplacesLinksWhileRunning(t *testing.T) {
 	})
 }
 
-// deaf is a transport that can simulate a network outage.
+// The deaf type is a transport that can simulate a network outage.
 type deaf struct {
 	gossip.Transport
 	mu   sync.Mutex

@@ -26,7 +26,7 @@ const waitTimeout = 30 * time.Second
 // stubConn is a net.Conn whose methods are unimplemented unless a test overrides them.
 type stubConn struct{ net.Conn }
 
-// logged is a log buffer that a test can read.
+// The logged type is a buffer that collects log output for a test to inspect.
 type logged struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -48,7 +48,7 @@ func (l *logged) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// node is a transport that records what it receives.
+// A node is a memberlist Transport under test, together with the messages that it has received.
 type node struct {
 	*Transport
 	log *logged
@@ -58,7 +58,7 @@ type node struct {
 	ended chan struct{}
 }
 
-// network is a part of 127.0.0.0/8 that no other test uses.
+// A network is a range of loopback addresses that is reserved for one test.
 type network struct {
 	t    *testing.T
 	base [4]byte
@@ -201,7 +201,8 @@ func checkDelivery(t *testing.T, nodes ...*node) {
 	}
 }
 
-// key returns a fixed test key with the given ID. Different salts give different secrets.
+// The key helper returns a deterministic encryption key with the given ID. Keys with the same ID
+// but different salt arguments have different secrets.
 func key(id uint8, salt byte) wire.Key {
 	k := wire.Key{ID: id}
 	for i := range k.Secret {

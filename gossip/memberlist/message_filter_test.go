@@ -13,12 +13,13 @@ import (
 
 const testLabel = "backhand-0011223344556677"
 
-// labeled prefixes a message with the cluster label.
+// The labeled helper returns the given bytes prefixed with a memberlist label header, which
+// identifies the cluster.
 func labeled(rest ...byte) []byte {
 	return append(append([]byte{labelMsg, byte(len(testLabel))}, testLabel...), rest...)
 }
 
-// compound builds a compound message from parts.
+// The compound helper packs several memberlist messages into one compound message.
 func compound(parts ...[]byte) []byte {
 	b := []byte{compoundMsg, byte(len(parts))}
 	for _, p := range parts {
@@ -90,8 +91,9 @@ func message(t testing.TB, kind byte, body any) []byte {
 	return b.Bytes()
 }
 
-// state returns the header of a memberlist push-pull message. The header declares the given number
-// of nodes and the given length of user state.
+// The state helper returns the header of the message with which memberlist nodes exchange their
+// full state ("push-pull"). The arguments are the number of nodes and the length of the application
+// data that the header declares.
 func state(t testing.TB, nodes, user int) []byte {
 	t.Helper()
 	return message(t, pushPullMsg, &struct {
@@ -159,7 +161,8 @@ func TestFilterStream(t *testing.T) {
 	})
 }
 
-// endless is a connection that returns head followed by infinite zeros.
+// The endless type is a connection that first returns the data from its head field, and then an
+// infinite stream of zero bytes.
 type endless struct {
 	stubConn
 	head io.Reader

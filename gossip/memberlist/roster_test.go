@@ -28,7 +28,8 @@ func nodeAt(at string) *hashicorp.Node {
 	return &hashicorp.Node{Name: at, Addr: net.IP(a.Addr().AsSlice()), Port: a.Port(), Meta: appendMeta(nil, a.Port()+1)}
 }
 
-// alive calls the roster's callbacks as the memberlist library does when it learns that n is alive.
+// The alive method calls the roster's callbacks in the same way as the memberlist library does when
+// it learns that node n is alive.
 func (r *roster) alive(n *hashicorp.Node) error {
 	if err := r.NotifyAlive(n); err != nil {
 		return err

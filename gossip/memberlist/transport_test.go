@@ -145,7 +145,7 @@ func TestSeedStartsLater(t *testing.T) {
 	checkDelivery(t, a, b)
 }
 
-// names is a fake DNS resolver.
+// The names type is a fake DNS resolver that maps host names to addresses.
 type names map[string][]netip.Addr
 
 func (n names) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {

@@ -72,8 +72,9 @@ func TestSlowClientsAreNotLearnedAsLowCapacity(t *testing.T) {
 	}
 }
 
-// Slow responses under load must lower the capacity estimate only if the requests finish in order.
-// If they overtake each other, they ran in parallel and did not wait in a queue.
+// When responses slow down under load, the capacity estimate must drop only if the requests finish
+// in the order in which they started. Requests that finish out of order ran in parallel, so their
+// slowness was not caused by a queue.
 func TestSlownessIsNotLearnedAsLowCapacity(t *testing.T) {
 	for overtaken, want := range map[float64]float64{0: 1, 3: 4} {
 		var f capacityFit

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// loaded returns a node with the given load and speed whose last beat was at start.
+// The loaded helper returns a node with the given load average and CPU speed. The node's last beat
+// arrived at the start time of the test.
 func loaded(load, speed float64) *Node {
 	return &Node{Interval: time.Second, Heard: start(), Stats: Stats{Load1: load, Speed: speed}}
 }

@@ -19,8 +19,8 @@ func limitedMeter() *Meter {
 	return m
 }
 
-// admit starts n requests of the given class. It returns the requests and how many of them were
-// queued.
+// admit starts n requests of the given request class on the meter. It returns the requests and the
+// number that had to wait in the queue.
 func admit(m *Meter, now time.Time, class uint64, n int) (all []Metered, queued int) {
 	all = make([]Metered, n)
 	for i := range all {
@@ -82,8 +82,9 @@ func TestClassThatKeepsItsSpeedIsNotQueued(t *testing.T) {
 	}
 }
 
-// The meter must lift its concurrency limit if no request completes under it. This can happen when
-// an application calls itself through NAT, and the nested requests wait in the queue.
+// The meter must lift its concurrency limit if no request completes while the limit is in force.
+// That can happen when an application sends requests to itself: the outer requests use up the limit
+// while they wait for the inner requests, which are queued.
 func TestLimitThatStopsThroughputIsLifted(t *testing.T) {
 	m := limitedMeter()
 	m.limiter.expectedThroughput = 20

@@ -149,8 +149,8 @@ func TestLiveSetSweepsUnusedMembers(t *testing.T) {
 	}
 }
 
-// Died must distinguish requests that were in flight when a member crashed from connections that
-// the member closes later.
+// Live.Died must report true for requests that were in flight when a member crashed. It must report
+// false for requests that fail later, when the member merely closes a connection.
 func TestDied(t *testing.T) {
 	var l Live
 	at := func(ms int) time.Time { return start().Add(time.Duration(ms) * time.Millisecond) }

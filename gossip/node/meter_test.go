@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// at returns the time the given number of seconds after start.
+// The at helper returns the time that is the given number of seconds after the start of the test.
 func at(seconds float64) time.Time { return start().Add(time.Duration(seconds * float64(time.Second))) }
 
 func near(got, want float64) bool { return math.Abs(got-want) <= 1e-6*max(1, math.Abs(want)) }
@@ -67,8 +67,9 @@ func TestMeterKeepsCountsOfEmptyPeriod(t *testing.T) {
 	}
 }
 
-// busy records consecutive rounds of n concurrent requests. The argument times is the number of
-// rounds, and each is the duration of a round in seconds. It returns the end time.
+// The busy helper records several consecutive rounds of n concurrent requests, and returns the time
+// at which the last round ends. The remaining arguments are the start time, the duration of one
+// round (both in seconds), and the number of rounds.
 func busy(m *Meter, n int, from, each float64, times int) float64 {
 	requests := make([]Metered, n)
 	for i := range times {
@@ -208,8 +209,9 @@ func TestMeterSetSlots(t *testing.T) {
 	if s.Slots != 2 || s.InFlight != 3 {
 		t.Errorf("%v slots, %d in flight; want 2 and 3", s.Slots, s.InFlight)
 	}
-	// One request completed during four seconds of total slot time, which is a rate of 1/4. The
-	// estimate may be higher, because the meter gives older work less weight.
+	// The workers were busy for four seconds in total and completed one request, so the service
+	// rate Mu is 1/4 per second. The estimate may be higher, because the meter gives older work
+	// less weight.
 	if s.Mu < 1/4. || s.Mu > 1/2. {
 		t.Errorf("Mu is %v, want 1/4 to 1/2", s.Mu)
 	}

@@ -37,8 +37,9 @@ func (f *testFarm) send(member int, path string, r Result, took time.Duration) {
 	l.End()
 }
 
-// rounds sends n requests to each member and takes a snapshot after each round. Requests to the
-// first member end with result r and the given duration. All others succeed after 100 ms.
+// The rounds method simulates n rounds of one request per member, and takes a snapshot after each
+// round. Requests to the first member end with result r after the given duration. Requests to the
+// other members succeed after 100 ms.
 func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
 	for range n {
 		for i := 1; i < len(f.Members); i++ {
@@ -49,7 +50,7 @@ func (f *testFarm) rounds(n int, path string, r Result, took time.Duration) {
 	}
 }
 
-// skip records n successful requests to the second member, bypassing the first.
+// skip records n successful requests to the second member, and none to the first member.
 func (f *testFarm) skip(n int, path string) {
 	for range n {
 		f.send(1, path, Completed, 0)
@@ -330,8 +331,9 @@ func TestPinnedRequestsDoNotMakeAMemberQuick(t *testing.T) {
 	}
 }
 
-// A member must not be demoted for errors on a path that no other member is asked for. For example,
-// byHash sends all requests for a missing file to the same member.
+// A member must not be demoted for errors on a URL path that no other member serves, because there
+// is nothing to compare it with. For example, byHash sends all requests for a missing file to the
+// same member.
 func TestClassOfOneMemberIsNotCompared(t *testing.T) {
 	f := newTestFarm(4)
 	f.rounds(3, "/", Completed, 0)

@@ -23,7 +23,7 @@ func newNode(id byte, name string, farms ...string) *Node {
 	return n
 }
 
-// with applies change to n and returns n.
+// The with helper calls the change function on n and returns n.
 func with(n *Node, change func(*Node)) *Node {
 	change(n)
 	return n
@@ -99,8 +99,8 @@ func TestSnapshotSortsMembersIntoLists(t *testing.T) {
 	}
 }
 
-// A draining static server must still get the requests of its existing sessions. It gets none if it
-// is also in the state down or out, or if its farm is switched off.
+// A static server that is draining must still get the requests of its existing sessions. However,
+// it must get no requests if it is also marked "down" or "out", or if its farm is switched off.
 func TestPhysicalsThatDrain(t *testing.T) {
 	p := Parts{Taken: start(), Live: NewLiveSet()}
 	for name, s := range map[string]Standing{

@@ -13,7 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// flips records each change in the result of Ready, with the time since the start of the test.
+// The flips type records each time that an origin changes between ready and not ready, measured
+// from the start of the test.
 type flips struct {
 	mu    sync.Mutex
 	o     *Origin

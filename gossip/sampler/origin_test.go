@@ -75,7 +75,7 @@ func (f *fake) Dial(_ context.Context, _, _ string) (net.Conn, error) {
 	return client, nil
 }
 
-// dialled returns the number of dials since the previous call.
+// The dialled method returns the number of connection attempts since it was last called.
 func (f *fake) dialled() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,7 +93,7 @@ func respondWith(text string) func(net.Conn) {
 	}
 }
 
-// closing wraps a connection and runs a callback when the connection is closed.
+// The closing type wraps a connection and runs a callback when the connection is closed.
 type closing struct {
 	net.Conn
 	closed func()
@@ -104,7 +104,8 @@ func (c closing) Close() error {
 	return c.Conn.Close()
 }
 
-// deaf is a connection whose peer has responded and closed, so writes fail.
+// The deaf type is a connection whose writes fail, as if the server had already responded and
+// closed its end.
 type deaf struct {
 	net.Conn
 	response io.Reader
@@ -116,7 +117,7 @@ func (d deaf) Read(b []byte) (int, error) { return d.response.Read(b) }
 func (deaf) Write([]byte) (int, error)    { return 0, syscall.EPIPE }
 func (deaf) Close() error                 { return nil }
 
-// silent reads the request and never responds.
+// The silent handler reads the request and never responds.
 func silent(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 
 func response(status int) func(net.Conn) {
@@ -147,7 +148,8 @@ func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 	}
 }
 
-// paths returns a handler that responds with the text for the path, or with 404.
+// The paths helper returns a handler that looks up the request's URL path in the map and responds
+// with the text that it finds. Unknown paths get status 404.
 func paths(byPath map[string]string) func(net.Conn) {
 	return func(c net.Conn) {
 		r, err := http.ReadRequest(bufio.NewReader(c))

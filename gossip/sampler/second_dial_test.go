@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// A health check must dial a second time if the first dial times out, even if its context has not
-// expired yet. This can happen because net.Dialer also sets the deadline on the socket.
+// A health check must dial again if the first dial times out, even if that dial's context has not
+// expired yet. net.Dialer copies the context's deadline to the socket, and the socket can time out
+// first.
 func TestSecondDialAfterSocketDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web, dials := &fake{answer: response(200)}, 0

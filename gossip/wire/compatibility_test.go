@@ -78,8 +78,8 @@ func TestParseToleratesInvalidValues(t *testing.T) {
 	}
 }
 
-// The parser truncates a state's reason text if it is too long. It drops a zone or farm name that
-// is too long, because truncating it could produce another valid name.
+// The parser must truncate an overlong text that explains why a farm is not ready. An overlong zone
+// or farm name must be dropped instead, because truncating it could produce another valid name.
 func TestParseTruncatesLongStrings(t *testing.T) {
 	services := []node.Service{{Farm: "a", Why: "w"}, {Farm: "b"}}
 	b := append(appendHeader(nil, web, 0), 1, 1)

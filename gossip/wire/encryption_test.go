@@ -232,8 +232,8 @@ func TestReplayInAnotherCluster(t *testing.T) {
 	if err := NewParser(there).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
 		t.Errorf("with the other cluster's hash: got %v, want %v", err, ErrForged)
 	}
-	// Give both clusters the same hash and the same derived key. The beat must still be rejected,
-	// because the cluster name itself is authenticated.
+	// Simulate two clusters whose names have the same hash and whose derived keys are equal. The
+	// beat must still be rejected, because the cluster name itself is authenticated.
 	keys.keys[0].beatCipher = mustRing(t, "web", Enforce, keyOf(1)).keys[0].beatCipher
 	copy(b[clusterOffset:], web[:])
 	if err := NewParser(web).Parse(b, keys, new(Beat)); !errors.Is(err, ErrForged) {
@@ -310,7 +310,7 @@ func TestAnyTamperingIsRejected(t *testing.T) {
 	})
 }
 
-// counting is a cipher that counts its Open calls.
+// The counting type wraps a cipher and counts the calls to its Open method.
 type counting struct {
 	cipher.AEAD
 	opened *int

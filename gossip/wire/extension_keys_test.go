@@ -9,7 +9,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// marksOf returns fingerprints for the given key numbers.
+// marksOf returns a made-up key fingerprint for each of the given key IDs.
 func marksOf(ids ...uint8) (marks []node.KeyMark) {
 	for _, id := range ids {
 		marks = append(marks, node.KeyMark{ID: id, Mark: 0x01020300 + uint32(id)})
@@ -126,8 +126,8 @@ func TestAppendRejectsInvalidKeyList(t *testing.T) {
 	}
 }
 
-// When a beat is split into several datagrams, the labels and keys must be in the first one, even
-// if that leaves no room there for a farm.
+// When a beat is split into several datagrams, the node's labels and key fingerprints must be in
+// the first datagram, even if that leaves no room there for a farm.
 func TestTheFirstPartHoldsAllExtensions(t *testing.T) {
 	n := withKeys(labelled(largestNode(), maxLabels()...), maxMarks())
 	for _, keys := range []*Keyring{nil, mustRing(t, "web", Enforce, keyOf(1))} {

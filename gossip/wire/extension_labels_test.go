@@ -16,8 +16,8 @@ func labelled(n *node.Node, labels ...node.Label) *node.Node {
 	return n
 }
 
-// labelsOf returns n labels, sorted by key. The arguments key and value are lengths in bytes. The
-// key length must be at least 2.
+// labelsOf returns n labels, sorted by key. The other two arguments are the lengths in bytes of
+// each label's key and value. The key length must be at least 2.
 func labelsOf(n, key, value int) []node.Label {
 	var out []node.Label
 	for i := range n {

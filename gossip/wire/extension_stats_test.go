@@ -29,8 +29,8 @@ func maxStats() []node.Stat {
 	return statsOf(node.MaxFarmStatsSize/node.MaxFarmStats, slices.Repeat([]float64{math.MaxFloat64}, node.MaxFarmStats)...)
 }
 
-// withStats gives each of the node's farms the next list of statistics, and starts again with the
-// first list if there are more farms than lists.
+// withStats assigns one list of statistics to each of the node's farms, in order. If there are more
+// farms than lists, the lists are reused.
 func withStats(n *node.Node, stats ...[]node.Stat) *node.Node {
 	for i := range n.Services {
 		n.Services[i].Pushed = stats[i%len(stats)]

@@ -46,8 +46,8 @@ func TestTrafficOfSixtyFourFarmsFitsInLargestBeat(t *testing.T) {
 	}
 }
 
-// An invalid traffic extension affects nothing else in the beat, and accepted values survive a
-// round trip.
+// FuzzTraffic fuzzes the part of a beat that holds traffic counters. Invalid data there must not
+// affect the rest of the beat, and accepted values must survive encoding and parsing again.
 func FuzzTraffic(f *testing.F) {
 	good := encodeTraffic(nil, new(someTraffic("web")))
 	for i := 3; i <= len(good); i++ {

@@ -33,8 +33,8 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
-		// Encode and parse the node again. The result may have several parts, because the fuzzed
-		// datagram can hold more data than Append puts in one.
+		// Encode and parse the node again. The encoded beat may be split into several datagrams,
+		// because the fuzzed input can hold more data than Append puts in one datagram.
 		if diff := cmp.Diff(beat.Node, parseAll(t, mustAppend(t, &beat.Node)), byValue); diff != "" {
 			t.Fatalf("-first +again\n%s", diff)
 		}

@@ -61,7 +61,8 @@ func largestNode() *node.Node {
 	return n
 }
 
-// mustAppend encodes an unencrypted beat and checks that each part has room for encryption.
+// mustAppend encodes an unencrypted beat as one or more datagrams. It checks that each datagram has
+// room for the overhead of encryption.
 func mustAppend(t testing.TB, n *node.Node) [][]byte {
 	t.Helper()
 	parts := mustSeal(t, n, nil)
@@ -73,7 +74,7 @@ func mustAppend(t testing.TB, n *node.Node) [][]byte {
 	return parts
 }
 
-// mustSeal encodes a beat with the given keys and checks the size of each part.
+// mustSeal encodes a beat with the given encryption keys and checks the size of each datagram.
 func mustSeal(t testing.TB, n *node.Node, keys *Keyring) [][]byte {
 	t.Helper()
 	parts, err := Append(nil, n, web, keys)
@@ -88,13 +89,14 @@ func mustSeal(t testing.TB, n *node.Node, keys *Keyring) [][]byte {
 	return parts
 }
 
-// parseAll parses the parts of an unencrypted beat and merges them.
+// parseAll parses the datagrams of an unencrypted beat and merges them into one node.
 func parseAll(t testing.TB, parts [][]byte) node.Node {
 	t.Helper()
 	return parseAllWithKeys(t, parts, nil)
 }
 
-// parseAllWithKeys parses the parts of a beat and merges them.
+// parseAllWithKeys parses the datagrams of a beat with the given keys and merges them into one
+// node.
 func parseAllWithKeys(t testing.TB, parts [][]byte, keys *Keyring) node.Node {
 	t.Helper()
 	var all node.Node
@@ -226,7 +228,8 @@ func mustRing(t testing.TB, cluster string, mode Mode, keys ...Key) *Keyring {
 	return k
 }
 
-// race reports whether the race detector is on. It makes sync.Pool drop items at random.
+// The race helper reports whether the race detector is on. The detector makes sync.Pool drop items
+// at random, which causes extra allocations.
 func race() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})

@@ -33,7 +33,7 @@ func FuzzNote(f *testing.F) {
 	})
 }
 
-// FuzzNoteSealed checks that only notes encrypted with the key are accepted.
+// FuzzNoteSealed checks that the parser accepts a Note only if it was encrypted with a known key.
 func FuzzNoteSealed(f *testing.F) {
 	k := mustRing(f, "web", Enforce, keysOf(1, 7)...)
 	genuine := map[string]bool{}
@@ -60,7 +60,8 @@ func FuzzNoteSealed(f *testing.F) {
 	})
 }
 
-// FuzzNoteBody checks that an arbitrary body parses the same with and without encryption.
+// FuzzNoteBody checks that arbitrary bytes in the body of a Note are parsed in the same way with
+// and without encryption.
 func FuzzNoteBody(f *testing.F) {
 	for _, name := range []string{"note", "note-full", "one-farm"} {
 		for _, b := range readGolden(f, filepath.Join("testdata", name+".hex")) {

@@ -83,7 +83,8 @@ const (
 	noteLengthAt   = noteSequenceAt + 8
 )
 
-// TestNoteAsDocumented builds a note by hand, following the package documentation.
+// TestNoteAsDocumented checks the encoding of a Note against bytes that it builds by hand from the
+// package documentation.
 func TestNoteAsDocumented(t *testing.T) {
 	n := sampleNote(300)
 	b := mustNote(t, n, nil)

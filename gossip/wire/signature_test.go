@@ -18,7 +18,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// request returns a Claim, the data that a signature covers, with every request field set.
+// The request helper returns the data that is signed for an HTTP request (a Claim), with sample
+// values in all fields that describe the request.
 func request() *Claim {
 	return &Claim{
 		Sender: node.ID{0xa1, 15: 0xff}, Boot: 1_790_000_000_000, Sequence: 42, Method: []byte("GET"), Target: []byte("/a?b=c"),
@@ -259,7 +260,7 @@ func TestCheckProofRejectsLines(t *testing.T) {
 	}
 }
 
-// other returns a base64url character that differs from c.
+// The other helper returns a base64url character that differs from c.
 func other(c byte) string {
 	if c == 'A' {
 		return "B"
@@ -267,8 +268,8 @@ func other(c byte) string {
 	return "A"
 }
 
-// next returns the character after c in the base64url alphabet. Applied to the last character of a
-// MAC, it changes only padding bits.
+// The next helper returns the character after c in the base64url alphabet. Tests use it to replace
+// the last character of an encoded MAC, which changes only the unused padding bits.
 func next(c byte) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return alphabet[strings.IndexByte(alphabet, c)+1:][:1]
@@ -292,7 +293,8 @@ func TestSignatureWithMaximumValues(t *testing.T) {
 	}
 }
 
-// A signature for one Claim must be valid for another Claim only if all their fields are equal.
+// A Claim holds the data that is signed. A signature that was made for one Claim must be valid for
+// a second Claim only if all fields of the two are equal.
 func TestClaimEncodingIsUnambiguous(t *testing.T) {
 	drawClaim := func(rt *rapid.T) (c Claim) {
 		c.Response = rapid.Bool().Draw(rt, "response")
@@ -391,8 +393,8 @@ func FuzzCheckProof(f *testing.F) {
 		if boot != 0 || sequence != 0 || strings.Contains(err.Error(), "\n") {
 			t.Fatalf("got %d, %d, %q; want zeros and a one-line error", boot, sequence, err)
 		}
-		// Whatever the fuzzed field values are, CheckProof must accept a signature that the keyring
-		// itself has made for them.
+		// For any fuzzed values of the signed fields, CheckProof must accept a signature that was
+		// made with the same keyring.
 		c.Boot, c.Sequence = 1, uint64(len(line))
 		if _, _, err := k.CheckProof(mustLine(t, k, c), c); err != nil {
 			t.Fatal(err)

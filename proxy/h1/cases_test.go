@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Every case gives the same result however its input is split.
+// Every parser test case must give the expected result, however its input is split into pieces.
 func TestCases(t *testing.T) {
 	counts := map[kind]int{}
 	for _, c := range cases {
@@ -39,7 +39,7 @@ func clip(s string) string {
 	return s
 }
 
-// ways lists the strategies for splitting the input before it is fed to a parser.
+// The ways table lists the strategies for splitting the input before it is fed to a parser.
 var ways = []struct {
 	name string
 	all  bool // too slow for long inputs
@@ -96,7 +96,8 @@ func inTwoParts(k kind, in []byte) string {
 	return want
 }
 
-// reader feeds one of the parsers and describes the result as text.
+// The reader type feeds input to the request, response or chunked body parser, and describes the
+// result as text.
 type reader struct {
 	kind     kind
 	limits   *Limits
@@ -151,8 +152,8 @@ func endsHead(b []byte) bool {
 	return bytes.Index(b, []byte("\n\n")) == len(b)-2
 }
 
-// feedChunked feeds the bytes up to the offset upTo that Chunked has not yet seen. Incomplete
-// trailers are fed again from their first byte.
+// feedChunked passes the part of all[:upTo] that is new to the chunked body parser. Incomplete
+// trailers are passed again from their first byte.
 func (r *reader) feedChunked(all []byte, upTo int) string {
 	in := all[:upTo]
 	for r.fed < len(in) {
@@ -252,7 +253,7 @@ func describeResponse(r *Response) string {
 	return b.String()
 }
 
-// describeMended lists the faults that were normalized.
+// describeMended formats the syntax faults that the parser corrected in a message.
 func describeMended(f Faults) string {
 	var words []string
 	for e := range f.All {

@@ -17,10 +17,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// permitted lists the allowed differences between this parser and net/http, which represents the
-// next recipient of a message. Apart from these, net/http must accept every message that we accept,
-// and agree on its method, target, host, headers, body and end. Responses are compared after
-// normalization.
+// The permitted table lists the allowed differences between this parser and net/http, which
+// represents the next recipient of a message. Apart from these, net/http must accept every message
+// that we accept, and agree on its method, target, host, headers, body and end. Responses are
+// compared after normalization.
 var permitted = []struct {
 	what, why string
 	excuse    func(in []byte, err error) bool // reports whether this explains net/http's error
@@ -62,7 +62,8 @@ var (
 	hugeChunk       = regexp.MustCompile("(?i)(^|\n)[4-7][0-9a-f]{15}[;\r \t]")
 )
 
-// excused reports whether an error of net/http is permitted.
+// The excused helper reports whether net/http's error for the input is one of the known differences
+// between the parsers, which the permitted table lists.
 func excused(in []byte, err error) bool {
 	for _, p := range permitted {
 		if p.excuse(in, err) {
@@ -72,14 +73,15 @@ func excused(in []byte, err error) bool {
 	return false
 }
 
-// message is the result of either parser in a common form.
+// The message type holds the result of this package's parser or of net/http's, in a form that can
+// be compared.
 type message struct {
 	Start  string
 	Header http.Header
 	Body   string
 	Whole  bool // the body is complete
 	Rest   string
-	// Trailer is nil if there is none.
+	// Trailer is nil if the message has no trailers.
 	Trailer http.Header
 }
 
@@ -205,7 +207,8 @@ func halfTrailers(err error) bool {
 		err.Error() == "http: suspiciously long trailer after chunked body"
 }
 
-// sent removes the trailers that were announced but never sent, and returns the rest.
+// The sent helper removes the trailers that a message announced but did not contain, and returns
+// the remaining trailers.
 func sent(trailers http.Header) http.Header {
 	maps.DeleteFunc(trailers, func(_ string, v []string) bool { return v == nil })
 	return trailers

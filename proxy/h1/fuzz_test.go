@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// seeds adds the inputs of the case table to a fuzz corpus. The fuzz targets below check that the
-// result does not depend on how the input is split. They also check that net/http agrees on
-// accepted messages, apart from the differences listed in differential_test.go.
+// The seeds helper adds the inputs of the parser test cases to a fuzz corpus. The fuzz targets
+// below check that the result does not depend on how the input is split. They also check that
+// net/http agrees on accepted messages, apart from the differences listed in differential_test.go.
 
 func seeds(f *testing.F, add func(c verdictCase, in []byte)) {
 	for _, c := range cases {

@@ -8,7 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Parsing byte by byte must cost no more than parsing all at once.
+// If a request arrives byte by byte, the parser must continue where it stopped instead of scanning
+// earlier bytes again.
 func TestIncrementalParseDoesNotRescan(t *testing.T) {
 	buf := []byte(browserRequest)
 	var r Request
@@ -26,7 +27,8 @@ func TestIncrementalParseDoesNotRescan(t *testing.T) {
 	}
 }
 
-// One Request is reused for all requests of a connection, which share a buffer.
+// Pipelined requests must parse correctly if they share a buffer and one Request value is reused
+// for all of them.
 func TestPipelinedRequests(t *testing.T) {
 	const first, second = "POST /1 HTTP/1.0\r\nConnection: close, x\r\nX: a\r\nContent-Length: 0\r\nHost: a\r\n\r\n",
 		"GET /2 HTTP/1.1\r\nHost: b\r\n\r\n"
@@ -174,7 +176,8 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// Each header ID has the right forwarding properties.
+// Each known header must be classified correctly, for example as hop-by-hop or as allowed in
+// trailers.
 func TestHeaderClasses(t *testing.T) {
 	type class struct{ HopByHop, InTrailers, Ours, Forwarder bool }
 	for name, want := range map[string]class{
@@ -289,7 +292,8 @@ func TestAppendHeaders(t *testing.T) {
 	}
 }
 
-// If an interim response was normalized, the connection closes after the final response.
+// If the parser had to correct a malformed 1xx response, the connection must close after the final
+// response.
 func TestNormalizedInterimResponses(t *testing.T) {
 	var r Response
 	interim, final := []byte("HTTP/1.1 103 Early Hints\nLink: a\n\n"), []byte("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// head holds the parts of a header section that a round trip must preserve.
+// The head type holds the parts of a header section that a round trip must preserve.
 type head struct {
 	Start  []string
 	Fields [][2]string
@@ -35,7 +35,7 @@ var (
 	hosts   = rapid.StringMatching("([a-z0-9.-]{1,30}|\\[2001:db8::[0-9a-f]{1,4}\\])(:[1-9][0-9]{0,3})?")
 )
 
-// others generates random headers that have no special meaning to the parser.
+// The others helper generates random headers that have no special meaning to the parser.
 func others(t *rapid.T) (all [][2]string) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := tokens.Draw(t, "name")
@@ -47,7 +47,8 @@ func others(t *rapid.T) (all [][2]string) {
 	return all
 }
 
-// written appends the headers, the framing header and the empty line.
+// The written method appends the header section to dst: the headers, Content-Length or
+// Transfer-Encoding if needed, and the final empty line.
 func (h *head) written(dst []byte) []byte {
 	for _, f := range h.Fields {
 		dst = AppendField(dst, f[0], f[1])
@@ -56,7 +57,7 @@ func (h *head) written(dst []byte) []byte {
 	return AppendEnd(framed.AppendFraming(dst))
 }
 
-// framed chooses a random body framing for h: none, Content-Length or chunked.
+// The framed method chooses a random body framing for h: none, Content-Length or chunked.
 func (h *head) framed(t *rapid.T) {
 	h.Frame = rapid.SampledFrom([]Framing{FramingNone, FramingLength, FramingChunked}).Draw(t, "framing")
 	if h.Length = -1; h.Frame == FramingLength {
@@ -64,7 +65,8 @@ func (h *head) framed(t *rapid.T) {
 	}
 }
 
-// same compares the parsed headers with the written ones. The framing header comes last.
+// The same method checks that the parsed headers equal the written ones. Content-Length or
+// Transfer-Encoding, if present, is the last header.
 func (h *head) same(t *rapid.T, buf []byte, n int, got head) {
 	if n != len(buf) {
 		t.Fatalf("%d bytes of %d read", n, len(buf))

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// kind selects the parser for a case.
+// The kind type selects the parser for a case.
 type kind string
 
 const (

@@ -2,8 +2,9 @@ package h1
 
 import "strings"
 
-// responseCases are the cases for responses. Malformed but unambiguous responses are normalized
-// ("mended") and close the connection. Ambiguous ones are rejected.
+// responseCases are the test cases for responses. The parser corrects a malformed but unambiguous
+// response (marked "mended" in the result) and requires the connection to close. It rejects an
+// ambiguous response.
 var responseCases = []verdictCase{
 	// The status line.
 	{answer, "4", "a plain response", "HTTP/1.1 200 OK↵Content-Length: 2↵↵hi", "200 OK, 2 bytes"},

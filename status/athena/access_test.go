@@ -99,8 +99,8 @@ func TestUpdateRecordsSender(t *testing.T) {
 	}
 }
 
-// token returns a Token for the given parts of the API. Its secret is the name followed by
-// secretEnd.
+// The token helper returns a Token that grants access to the given parts of the API. Its secret is
+// the token's name followed by the constant secretEnd.
 func token(name string, opens ...Part) Token {
 	return Token{Name: name, Hash: sha256.Sum256([]byte(name + secretEnd)), Parts: opens}
 }
@@ -188,8 +188,8 @@ func TestUpdateRecordsTokenName(t *testing.T) {
 			t.Errorf("%s: %d, by %q, want %q", tt.target, w.Code, f.by, tt.by)
 		}
 	}
-	// The handler reuses its request state. A request without a token must not be attributed to the
-	// token of the previous request.
+	// The handler reuses its per-request memory. A request without a token must not be attributed
+	// to the token of the previous request.
 	if getWithAuth(New(Config{Engine: f, Allow: everybody}), "update/phys?app01", "10.0.0.7:1"); f.by != "10.0.0.7" {
 		t.Errorf("without tokens: got sender %q, want 10.0.0.7", f.by)
 	}

@@ -164,7 +164,7 @@ func (s *sink) Header() http.Header         { return s.head }
 func (s *sink) WriteHeader(status int)      { s.status = status }
 func (s *sink) Write(b []byte) (int, error) { s.bytes += len(b); return len(b), nil }
 
-// quick is a fake Engine that always returns the same result.
+// The quick type is a fake Engine that always returns the same result.
 type quick struct {
 	*fake
 	members []Chosen

@@ -17,8 +17,8 @@ import (
 
 func fixed() time.Time { return time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC) }
 
-// fake is an Engine with four farms. It chooses the member that currently has the fewest requests
-// assigned to it.
+// The fake type is an Engine for tests, with four farms. It chooses the member that currently has
+// the fewest requests assigned to it.
 type fake struct {
 	mu       sync.Mutex
 	farms    []Farm
@@ -153,7 +153,7 @@ func (f *fake) Update(by string, updates []node.Update) error {
 	return nil
 }
 
-// assigned returns the number of requests that are currently assigned to any member.
+// The assigned method returns the total number of requests that are currently assigned to members.
 func (f *fake) assigned() (n int) {
 	for _, c := range f.chosen {
 		n += c

@@ -262,8 +262,9 @@ func TestTargetTellErrors(t *testing.T) {
 	}
 }
 
-// Responses from a mirror target are untrusted. Only a limited number of the configuration
-// differences that it reports may be kept, and each must be truncated.
+// A mirror target is an agent that receives copies of this agent's state. Its response is untrusted
+// and may list any number of configuration differences. The client must keep only a limited number
+// of these and must truncate each one.
 func TestTargetResponsesAreBounded(t *testing.T) {
 	many := `{"engine":"x","listed":1,"differences":[` + strings.TrimSuffix(strings.Repeat(`"`+strings.Repeat("d", 300)+`",`, 3000), ",") + `]}`
 	var told Told

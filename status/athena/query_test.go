@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// brief formats a parsed query, with commas between arguments, semicolons between requests and
-// brackets around values.
+// The brief method formats a parsed query for comparison in tests. It separates requests with
+// semicolons, separates arguments with commas, and puts brackets around values.
 func (q *query) brief() string {
 	var b strings.Builder
 	for i := range q.requestEnds {
@@ -185,7 +185,7 @@ func TestQueryRoundTrip(t *testing.T) {
 	})
 }
 
-// FuzzQuery parses an arbitrary query string and sends it to every path.
+// FuzzQuery parses an arbitrary query string and sends it to every endpoint of the API.
 func FuzzQuery(f *testing.F) {
 	for _, s := range []string{
 		"", "E", "EE", "farm_one,farm_two", `Eh=app01,f="%h,%c"`, "h=app*,g=farm_one,f=%-9h|%{load1}",

@@ -215,7 +215,7 @@ func fuzzBody(f *testing.F, kind string) {
 	})
 }
 
-// FuzzForm sends any text as a form.
+// FuzzForm sends arbitrary text as a form-encoded request body.
 func FuzzForm(f *testing.F) {
 	for _, s := range []string{
 		"", "h=app01&load1=0.4&h=app02&state=off&why=x+y", "&", "=", "h=%", "h=app01&load1=NaN", "farm=farm_one&n=2&explain",
@@ -227,7 +227,7 @@ func FuzzForm(f *testing.F) {
 	fuzzBody(f, formKind)
 }
 
-// FuzzJSON sends any text as JSON.
+// FuzzJSON sends arbitrary text as a JSON request body.
 func FuzzJSON(f *testing.F) {
 	for _, s := range []string{
 		"", "[]", "{}", `[{"h":"app01","load1":0.4},{"name":["app02"],"stats":{"db":17}}]`, `{"farm":"farm_one","n":2,"explain":true}`,

@@ -34,7 +34,8 @@ func outcome() *proxy.Outcome {
 	}
 }
 
-// openLog opens an access log that is closed when the test ends. The test must call run.
+// openLog opens an access log that is closed when the test ends. The caller must start the log by
+// calling its run method.
 func openLog(t testing.TB, cfg config.Log, log *slog.Logger) *writer {
 	t.Helper()
 	l := openWriter(cfg, log)

@@ -33,8 +33,8 @@ func startPebble(t *testing.T, eabKey []byte, wrap func(pebble http.Handler) htt
 	server := httptest.NewTLSServer(wrap(pebble))
 	t.Cleanup(server.Close)
 	return func(s Settings) certAuthority {
-		// Add the test's name to the URL, because the ACME library caches directories by URL and
-		// another test may have used the same port.
+		// Add the test's name to the URL. The ACME library caches each CA's directory document (its
+		// list of endpoints) by URL, and another test may have used the same port.
 		s.Names, s.Directory, s.Roots = []string{site}, server.URL+"/dir?"+t.Name(), x509.NewCertPool()
 		s.Roots.AddCert(server.Certificate())
 		m.Configure(s)

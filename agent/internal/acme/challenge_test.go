@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// wantAnswering checks which nodes answer a challenge instead of passing it to the web server.
+// wantAnswering checks that exactly the given nodes answer an ACME HTTP challenge themselves
+// instead of passing it to the web server.
 func (w *world) wantAnswering(when string, want ...int) {
 	w.t.Helper()
 	var got []int

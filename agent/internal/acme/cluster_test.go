@@ -27,9 +27,10 @@ import (
 	"backhand/agent/internal/certtest"
 )
 
-// runAuthority runs the test CA pebble on lab host 5, and prints each order. The CA sends its
-// challenges to host 4. Tests control it with files in dir: a file for a certificate makes it ask
-// for that certificate's renewal, and a file named "hold" delays downloads.
+// runAuthority runs the test CA pebble on lab host 5, and prints each certificate order. The CA
+// sends its challenges to host 4. Tests control the CA by creating files in dir. A file named for a
+// certificate makes the CA ask for that certificate's renewal, and a file named "hold" delays
+// certificate downloads.
 func runAuthority(dir string) error {
 	pebble, root, _, err := newPebble("10.58.4.4", 80, "")
 	if err != nil {
@@ -93,8 +94,8 @@ certificates = ["auto"]
 max_body = "100B"
 `
 
-// fronts is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs increase with
-// the host number.
+// The fronts type is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs
+// increase with the host number.
 type fronts struct {
 	t            *testing.T
 	lab          *lab.Lab
@@ -128,7 +129,8 @@ func (f *fronts) kill(hosts ...int) {
 	}
 }
 
-// served connects to host i and returns its certificate, after verifying it as a client would.
+// The served helper connects to host i and returns the host's certificate, after verifying the
+// certificate as a client would.
 func (f *fronts) served(i int) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
@@ -144,7 +146,8 @@ func (f *fronts) served(i int) (*x509.Certificate, error) {
 	return client.ConnectionState().PeerCertificates[0], nil
 }
 
-// agree waits until the hosts all serve the same certificate, which must differ from old.
+// The agree helper waits until the hosts all serve the same certificate, which must differ from the
+// old one.
 func (f *fronts) agree(old *x509.Certificate, hosts ...int) (leaf *x509.Certificate) {
 	f.t.Helper()
 	lab.Eventually(f.t, 2*time.Minute, func() error {

@@ -114,8 +114,8 @@ func TestDNSChallengeAtPebble(t *testing.T) {
 
 func TestTXTRecordIsRemovedAfterFailedValidation(t *testing.T) {
 	f := newDNSFixture(t, wildcard)
-	// Make the validation fail by refusing the CA's TXT queries. Unlike the agent's queries, they
-	// ask for recursion.
+	// Make the validation fail by refusing the CA's TXT queries. The CA's queries ask for
+	// recursion, which distinguishes them from the agent's queries.
 	f.zone.Refuse(func(q *dns.Msg) bool { return q.Question[0].Qtype == dns.TypeTXT && q.RecursionDesired })
 	m := f.start(t.TempDir(), Handover{})
 	m.orderAll(t.Context())

@@ -113,7 +113,8 @@ func (w *world) stop(fronts ...int) {
 	}
 }
 
-// beforeRenewal lets three nodes get a certificate, and advances to ten minutes before its renewal.
+// beforeRenewal starts three nodes and lets them get a certificate. It then advances the clock
+// until the renewal is about ten minutes away.
 func (w *world) beforeRenewal() {
 	w.start(1, 2, 3)
 	w.pass(time.Minute)

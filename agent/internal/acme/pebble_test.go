@@ -37,9 +37,9 @@ func TestMain(m *testing.M) {
 	lab.MostlyWaiting(m)
 }
 
-// newPebble returns Let's Encrypt's test CA and its root in PEM. It uses its own name server, which
-// resolves only site. If eabKey is not empty, it requires external account binding with the key ID
-// "kid".
+// newPebble returns the handler of pebble, Let's Encrypt's test CA, and its root certificate in
+// PEM. The CA uses its own name server, which resolves only the test site's name. If eabKey is not
+// empty, the CA requires external account binding with the key ID "kid".
 func newPebble(address string, port int, eabKey string) (_ http.Handler, root []byte, names io.Closer, err error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -57,8 +57,9 @@ func newPebble(address string, port int, eabKey string) (_ http.Handler, root []
 	return web, root, ln, err
 }
 
-// newPebbleWithResolver is like newPebble, with the given name server. Certificates of the first
-// profile last 1,000 s, those of the second half as long, and so on.
+// newPebbleWithResolver returns a pebble test CA that resolves names through the given name server.
+// Certificates of the first profile are valid for 1,000 s, and each further profile halves that
+// time.
 func newPebbleWithResolver(resolver string, port int, eabKey string, profiles ...string) (_ http.Handler, root []byte, err error) {
 	quiet, store, offered := log.New(io.Discard, "", 0), db.NewMemoryStore(), map[string]ca.Profile{}
 	for i, name := range profiles {

@@ -60,7 +60,8 @@ func (w *world) addNames(n int) {
 	}
 }
 
-// limitOrders makes the CA reject the orders for all names but the given ones.
+// limitOrders makes the CA reject certificate orders with a rate limit error. Orders for the names
+// in except still succeed.
 func (w *world) limitOrders(scope limitScope, retryAfter time.Duration, except ...string) {
 	w.with(func() {
 		w.fault = func(int) *orderFailure {

@@ -19,7 +19,7 @@ func (w *world) must(err error) {
 	}
 }
 
-// wantServed checks that the given nodes serve want.
+// wantServed checks that the given nodes serve the certificate want.
 func (w *world) wantServed(when string, want *tls.Certificate, nodes ...int) {
 	w.t.Helper()
 	for _, i := range nodes {
@@ -45,7 +45,7 @@ func (w *world) upgrade(i int) {
 	w.start(i)
 }
 
-// configChanges are the ways in which node 1 can get new settings.
+// configChanges lists the ways to make simulated node 1 apply changed settings.
 var configChanges = map[string]func(*world){
 	"reload":  func(w *world) { w.reload(1) },
 	"restart": func(w *world) { w.stop(1); w.start(1) },

@@ -195,7 +195,8 @@ func BenchmarkAthenaBalance(b *testing.B) {
 	}
 }
 
-// Connections over the limit are closed, and the others are unaffected.
+// The Athena API must close new connections that exceed its connection limit, and leave the
+// existing ones open.
 func TestAthenaBoundsConnections(t *testing.T) {
 	s := &server{}
 	conns := make([]*closedConn, maxConnsPerListener+2)

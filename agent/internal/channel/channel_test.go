@@ -17,8 +17,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// ring is a fake key ring. Each element holds a key's number and the byte from which the key is
-// derived. The first key is used for encryption.
+// The ring type is a fake key ring. Each element holds a key's number and a seed byte from which
+// the key is derived. The first key is used for encryption.
 type ring [][2]byte
 
 func (r ring) Sealing() uint8 {
@@ -37,7 +37,7 @@ func (r ring) ChannelKey(id uint8) []byte {
 	return nil
 }
 
-// pair is a calling agent, a responding agent and the messages between them.
+// The pair type holds two agents, of which one calls the other, and the messages between them.
 type pair struct {
 	from, to     *node.Node
 	ours, theirs ring

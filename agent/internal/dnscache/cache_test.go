@@ -40,14 +40,16 @@ type world struct {
 	open    int // connections
 }
 
-// newWorld must be called in a synctest bubble.
+// newWorld returns a simulation whose name server returns the given addresses. It must be called in
+// a synctest bubble.
 func newWorld(t *testing.T, addrs ...string) *world {
 	w := &world{t: t, addrs: addrs}
 	w.Cache = New(w, slog.New(slog.NewTextHandler(w, nil)))
 	return w
 }
 
-// Write receives a log line. Logging can be slow, so the cache must stay usable meanwhile.
+// Write receives the cache's log lines. Logging can be slow, so the cache must stay usable while it
+// writes a line.
 func (w *world) Write(line []byte) (int, error) {
 	w.Failures()
 	w.mu.Lock()
@@ -63,7 +65,7 @@ func (w *world) change(f func()) {
 	f()
 }
 
-// times returns how many queries the name server has received.
+// The times helper returns how many queries the name server has received.
 func (w *world) times() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -94,7 +96,8 @@ func (w *world) LookupNetIP(ctx context.Context, network, host string) (out []ne
 	return out, nil
 }
 
-// counted is a connection that is counted while it is open.
+// The counted type is a connection that is included in the count of open connections until it is
+// closed.
 type counted struct {
 	net.Conn
 	addr string
@@ -145,7 +148,8 @@ func (w *world) dial() string {
 	return conn.(*counted).addr
 }
 
-// want checks a new connection's address and how long it took to connect.
+// The want helper opens a connection through the cache. It checks that the connection reaches addr
+// within the given time.
 func (w *world) want(addr string, within time.Duration) {
 	w.t.Helper()
 	begun := time.Now()
@@ -363,7 +367,8 @@ func TestIPAddressesAreDialedWithoutLookup(t *testing.T) {
 	})
 }
 
-// Names in the configuration are resolved before they are needed.
+// Pinned names, which come from the configuration, must be resolved in the background even if no
+// connection uses them.
 func TestPinnedNamesStayResolved(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// zone maps "NAME TYPE" to addresses, an SRV target, "fail", "refuse" or "drop". "* TYPE" is the
-// default for a type.
+// A zone holds the responses of a fake name server. Each key has the form "NAME TYPE", where the
+// name "*" matches any other name. Each value is a list of addresses, an SRV target, or one of the
+// faults "fail", "refuse" and "drop".
 type zone map[string]string
 
 // zoneResolver serves a zone from memory.

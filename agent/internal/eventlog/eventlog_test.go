@@ -18,7 +18,8 @@ import (
 
 var epoch = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
-// event returns an event with times in seconds after epoch. If until is negative, it is ongoing.
+// The event helper returns an event whose start (at) and end (until) are given in seconds after the
+// test's epoch. If until is negative, the event has not ended.
 func event(id uint64, state string, at, until int) status.Event {
 	e := status.Event{ID: id, State: state, At: epoch.Add(time.Duration(at) * time.Second)}
 	if until >= 0 {

@@ -33,7 +33,8 @@ func TestASCIILine(t *testing.T) {
 }
 
 // pollerSet detects whether an HAProxy that polls the agent check also sends its requests through
-// the agent. It assumes so if the same address opens repeated connections to the agent.
+// the agent. It assumes that HAProxy does so if the polling address repeatedly connects to the
+// agent.
 func TestPollerSet(t *testing.T) {
 	k := pollerSet{byAddr: map[netip.Addr]*poller{}}
 	a, b, start := netip.MustParseAddr("10.58.4.9"), netip.MustParseAddr("10.58.4.8"), time.Unix(1, 0)
@@ -72,8 +73,8 @@ func TestPollerSet(t *testing.T) {
 	}
 }
 
-// A server reports its base weight at startup and after a drain, because some HAProxy algorithms
-// accept no other weight when they re-enable a server.
+// The agent must report a weight of 100% for a while at startup and after a drain. Some HAProxy
+// algorithms accept no other weight when they re-enable a server.
 func TestBaseWeightAfterDrain(t *testing.T) {
 	var w replyState
 	start := time.Unix(1, 0)
@@ -102,9 +103,9 @@ func TestBaseWeightAfterDrain(t *testing.T) {
 	}
 }
 
-// HAProxy keeps a server drained after a "drain" reply, which older agents sent, until it gets
-// "ready". To clear that state, the agent replies "ready" until it has once run for a full minute,
-// and never afterwards.
+// Older agents replied "drain" to agent checks, and HAProxy keeps such a server drained until it
+// gets "ready". To clear that state, the agent replies "ready" until it has completed one run of a
+// full minute, and never afterwards.
 func TestReadyOnce(t *testing.T) {
 	dir, start := map[string]bool{}, time.Unix(1, 0)
 	for _, row := range []struct {

@@ -12,7 +12,8 @@ import (
 	"backhand/agent/internal/component/componenttest"
 )
 
-// shake performs a TLS handshake and returns the serial number of the server's certificate.
+// The shake helper performs a TLS handshake and returns the serial number of the server's
+// certificate.
 func shake(t testing.TB, server, client *tls.Config) (serial int64, resumed bool, err error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -8,7 +8,7 @@ import (
 	"backhand/agent/config"
 )
 
-// at is a fake listener that only reports an address.
+// The at type is a fake listener that only reports an address.
 type at struct {
 	net.Listener
 	addr net.Addr

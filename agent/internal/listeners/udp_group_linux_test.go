@@ -37,7 +37,8 @@ func openTestGroup(t *testing.T) (g *udpGroup, address string) {
 	return g, address
 }
 
-// checkSteering sends a packet to the group, and requires that it arrives at the given socket.
+// checkSteering sends a packet to the group's port, and checks that the socket with the index want
+// receives it.
 func checkSteering(t *testing.T, g *udpGroup, what, packet string, want int) {
 	t.Helper()
 	c, err := net.Dial("udp", g.sockets[0].LocalAddr().String())

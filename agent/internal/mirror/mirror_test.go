@@ -42,7 +42,7 @@ func (h *hearer) Tell(_ context.Context, said []node.Said) (athena.Told, error) 
 	return h.reply, h.err
 }
 
-// heard returns the updates received since the last call, separated by " | ".
+// The heard method returns the updates received since its last call, separated by " | ".
 func (h *hearer) heard() string {
 	synctest.Wait()
 	h.mu.Lock()
@@ -212,7 +212,8 @@ func TestMirrorLogsDifferencesWhenTheyChange(t *testing.T) {
 		if got := h.heard(); got != "app01 | "+everything {
 			t.Errorf("after a new difference: got %q, want app01 and then the full state", got)
 		}
-		// The full state is sent every 30 s, so that a fix is noticed soon.
+		// While the two configurations differ, the mirror resends its full state every 30 s, so
+		// that it notices soon when the target's configuration is corrected.
 		time.Sleep(100 * time.Second)
 		if got := h.heard(); got != strings.Join([]string{everything, everything, everything}, " | ") {
 			t.Errorf("while the configurations differ: got %q, want the full state three times", got)

@@ -107,7 +107,8 @@ func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
 }
 
 func TestMergeFailures(t *testing.T) {
-	// The hosts started at different times, and their clocks differ.
+	// The reply helper returns a host's report of the given failed requests. The host's clock is
+	// off by skew.
 	reply := func(name string, skew time.Duration, hop bool, outcomes ...*proxy.Outcome) Reply[FailureAnswer] {
 		r := NewRecorder(testStart.Add(skew - time.Hour))
 		for _, o := range outcomes {

@@ -29,7 +29,7 @@ func findRow(rows []Row, name string) Row {
 	return Row{}
 }
 
-// letters returns a distinct word for each n, which is not grouped as an identifier.
+// The letters helper returns a distinct word for each n, which is not grouped as an identifier.
 func letters(n int) string {
 	var b []byte
 	for ; n > 0; n /= 26 {
@@ -217,8 +217,8 @@ func TestNewLeaderEntersAFullTable(t *testing.T) {
 	}
 }
 
-// Keys that had many requests in a minute that has since expired, and have few now, must be evicted
-// in favor of new busy keys.
+// The traffic table has limited room. Entries that were busy only in a minute that has since
+// expired must be evicted in favor of entries that are busy now.
 func TestFormerLeadersLoseTheirPriority(t *testing.T) {
 	paths := &table{seed: maphash.MakeSeed()}
 	var keys [][]byte // all of one set

@@ -108,8 +108,8 @@ func (c *cluster) set(i int, value string, lifetime time.Duration) {
 	}
 }
 
-// wantAfter lets d pass, and then checks that every connected host has the wanted value for the
-// test's key.
+// wantAfter advances the time by d, and then checks that every connected host has the wanted value
+// for the test's key.
 func (c *cluster) wantAfter(d time.Duration, want string) {
 	c.t.Helper()
 	time.Sleep(d)

@@ -151,7 +151,8 @@ func (c *modelCluster) runProgram(n *modelNode) {
 	n.host.Start(c.now())
 }
 
-// reach advances the simulation, including the deploy command on node n, until n is at step s.
+// reach advances the simulation until the deployment on node n is at step s. It also performs the
+// actions of that node's deploy command.
 func (c *modelCluster) reach(n *modelNode, s Step) {
 	c.t.Helper()
 	for range 200 {

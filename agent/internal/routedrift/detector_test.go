@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// pair is two load balancers that exchange a beat per second.
+// The pair type simulates two load balancers that exchange one beat per second.
 type pair struct {
 	t    *testing.T
 	d    [2]Detector
@@ -61,7 +61,7 @@ func (p *pair) expect(seconds int, want string) {
 	}
 }
 
-// sites parses a list of sites in the form "name=routes name=routes".
+// The sites helper parses a list of sites in the form "name=routes name=routes".
 func sites(text string) (all []Site) {
 	for word := range strings.FieldsSeq(text) {
 		name, routes, _ := strings.Cut(word, "=")

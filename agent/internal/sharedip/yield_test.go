@@ -31,8 +31,8 @@ func (h *host) Links(of, _ []netip.Addr) []Link {
 	}}
 }
 
-// behindProxy is the number of a simulated network segment in which a virtual switch answers ARP
-// requests on behalf of the gateway.
+// behindProxy identifies a simulated network segment with proxy ARP: a virtual switch there answers
+// ARP requests on behalf of the gateway.
 const behindProxy = 2
 
 func (h *host) Solicit(_ string, _, to netip.Addr, _ bool) error {

@@ -62,7 +62,7 @@ func (f *fakeCollectors) reload(endpoint string) {
 	f.cfg = next
 }
 
-// addSpans queues n spans, one at a time, and lets the given time pass.
+// addSpans queues n spans, one at a time, and then waits for the given duration.
 func (f *fakeCollectors) addSpans(n int, wait time.Duration) {
 	for range n {
 		f.enqueue(make([]proxy.Span, 1))

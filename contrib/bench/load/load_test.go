@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// serve starts a server that responds to each request with the text that answer returns. It closes
-// the connection if the text is empty.
+// serve starts a server that calls the answer function with each request and its sequence number,
+// and writes the returned text as the response. If the text is empty, the server closes the
+// connection instead.
 func serve(t *testing.T, answer func(*http.Request, int) string) netip.AddrPort {
 	t.Helper()
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -177,8 +178,8 @@ func TestConnectionRefused(t *testing.T) {
 	}
 }
 
-// Latency is measured from when a request was scheduled, so a server stall also counts for the
-// requests that were due during it.
+// Latency must be measured from the time at which a request was scheduled to be sent. If the server
+// stalls, the stall then adds to the latency of every request that was due in the meantime.
 func TestOpenLoopLatencyCountsFromScheduledTime(t *testing.T) {
 	const pause = 100 * time.Millisecond
 	addr := serve(t, func(_ *http.Request, nth int) string {

@@ -14,8 +14,8 @@ import (
 	"backhand/contrib/testbed/trace"
 )
 
-// member is a fake server that can act as an origin or a load balancer. It records the control
-// requests that it receives.
+// A member is a fake HTTP server that can act as an origin or a load balancer. It records the
+// control requests with which the load generator tells it to slow down or fail.
 type member struct {
 	*httptest.Server
 	mu       sync.Mutex

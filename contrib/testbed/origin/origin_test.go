@@ -100,8 +100,9 @@ func TestLoadAverage(t *testing.T) {
 		}
 		time.Sleep(61 * time.Second)
 		text, err := os.ReadFile(path)
-		// The queue had 12, 8 and then 4 jobs, for four samples each. Each sample moves the load
-		// average about 1/12 of the way to the number of jobs.
+		// The queue held 12 jobs for four samples, then 8 jobs for four samples, and then 4 jobs
+		// for four samples. Each sample closes about 1/12 of the gap between the load average and
+		// the number of jobs.
 		if want := "0000004.51"; err != nil || !strings.HasPrefix(string(text), want) || len(text) != len(FormatLoadAverage(0)) {
 			t.Errorf("got %q, %v; want prefix %s", text, err, want)
 		}

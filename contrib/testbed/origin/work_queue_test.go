@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// An arrival is a job with its start time, its duration and its expected end time.
+// An arrival describes a job: when it arrives, how long its work takes, and when it should end.
 type arrival struct{ at, work, end time.Duration }
 
 const s = time.Second

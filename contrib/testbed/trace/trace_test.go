@@ -93,8 +93,8 @@ func TestRandomStreamsAreIndependent(t *testing.T) {
 	}
 }
 
-// states replays the events up to the given time. It returns the slowdown factor of each member and
-// the number of members that are failing.
+// The states helper replays the events up to the given time. It returns the slowdown factor of each
+// member and the number of members that are failing.
 func states(events []Event, members int, at time.Duration) (by []float64, failing int) {
 	by = make([]float64, members)
 	fails := make([]bool, members)

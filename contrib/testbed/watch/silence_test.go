@@ -52,9 +52,9 @@ func simulateBeats(r *rand.Rand, loss float64, lasts time.Duration) (came []time
 	return came, sent
 }
 
-// Polling an agent twice per second must detect every beat and raise an alarm for every long gap
-// between beats, although the agent reports each beat with a delay. The number of alarms must match
-// ExpectedAlarms.
+// The watcher polls an agent twice per second, and the agent shows each beat after a short delay.
+// The watcher must still count every beat and raise an alarm for every long gap between beats. The
+// number of alarms must match ExpectedAlarms.
 func TestPollingFindsAllAlarms(t *testing.T) {
 	const loss, lasts = .3, 100 * time.Hour
 	r := rand.New(rand.NewPCG(1, 2))

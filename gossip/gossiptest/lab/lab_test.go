@@ -23,7 +23,7 @@ import (
 
 var group = netip.MustParseAddrPort("239.255.221.20:4445")
 
-// probe is a host's socket in the multicast group.
+// A probe is a socket with which a lab host sends and receives multicast datagrams.
 type probe struct {
 	host *Host
 	conn *ipv4.PacketConn
@@ -60,8 +60,8 @@ func (p *probe) send(t *testing.T, text string) {
 	}
 }
 
-// receiveUntil reads datagrams until one has the text given in last, or until 5 s have passed. It
-// returns each datagram in the form "text from address".
+// receiveUntil reads datagrams until it receives one whose text equals the argument named last, or
+// until 5 s have passed. It returns a string for each datagram, with its text and sender.
 func (p *probe) receiveUntil(t *testing.T, last string) []string {
 	t.Helper()
 	if err := p.conn.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
@@ -183,8 +183,8 @@ func TestProgramsOnHosts(t *testing.T) {
 	})
 }
 
-// exchange sends "a" from the first probe and then "z" from the second. It returns the datagrams
-// that arrive at the receiver.
+// exchange sends the datagram "a" from the first socket and then "z" from the second. It returns
+// the datagrams that the receiver gets, up to and including "z".
 func exchange(t *testing.T, first, second, receiver *probe) []string {
 	t.Helper()
 	first.send(t, "a")

@@ -87,8 +87,8 @@ func TestUntil(t *testing.T) {
 	}
 }
 
-// Cleanup must signal all programs of a test before it waits for any of them. To check this, the
-// second program exits only after the first has received its signal.
+// Cleanup must signal all of a test's child processes before it waits for any of them. To check
+// this, the second process exits only after the first has received its signal.
 func TestProgramsOnHostsStopTogether(t *testing.T) {
 	Need(t, "root", "ip")
 	h, first := New(t, 1).Host(1), filepath.Join(t.TempDir(), "first")

@@ -16,7 +16,8 @@ import (
 	"backhand/proxy/internal/memory"
 )
 
-// decode returns as much as can be decoded. Like some clients, it reads only one gzip member.
+// The decode helper decompresses as much of the data as it can. Like some clients, it reads only
+// the first of several concatenated gzip streams.
 func decode(coding string, data []byte) ([]byte, error) {
 	if coding == Gzip {
 		r, err := gzip.NewReader(bytes.NewReader(data))

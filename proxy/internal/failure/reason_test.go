@@ -18,7 +18,8 @@ func TestTroubleshootingPageListsEveryErrorReason(t *testing.T) {
 	listed := regexp.MustCompile("(?m)^\\| \\d{3} \\| `\\w+`").FindAllString(string(page), -1)
 	var want []string
 	for r, a := range responses {
-		// Malformed requests are reported under the parser's own reasons.
+		// This check excludes MalformedHead, because malformed requests are reported under the
+		// parser's own reasons.
 		if a.status >= 400 && Reason(r) != MalformedHead && !Reason(r).IsIntended() {
 			want = append(want, fmt.Sprintf("| %d | `%s`", a.status, a.name))
 		}

@@ -162,7 +162,8 @@ func TestRefusedStreamsAreNotResets(t *testing.T) {
 	})
 }
 
-// stuck blocks the server's writes, by triggering a reply that the client does not read.
+// The stuck helper blocks the server's writes: it sends a PING, and the client does not read the
+// reply.
 func stuck(c *client) {
 	c.stopsReading()
 	_ = c.WritePing(false, [8]byte{})

@@ -55,8 +55,8 @@ func (w *memWire) CloseWrite() {
 func (w *memWire) Delivered() bool { return true }
 func (w *memWire) Close() error    { close(w.closed); return w.PipeReader.Close() }
 
-// client is the client end of a test connection, and also serves as the server's handler. It uses
-// the framer of x/net/http2. Its writes are buffered until the method hears sends them.
+// The client type is the client end of a test connection, and also serves as the server's handler.
+// It uses the framer of x/net/http2. Its writes are buffered until the test calls client.hears.
 type client struct {
 	*http2.Framer
 	t      *testing.T
@@ -116,8 +116,8 @@ func connect(t *testing.T, a *Account, serve func(*Stream)) *client {
 	return c
 }
 
-// hears flushes the client's writes, waits until all goroutines block, and describes the received
-// frames.
+// The hears method flushes the client's writes, waits until all goroutines block, and describes the
+// received frames.
 func (c *client) hears() string {
 	c.t.Helper()
 	_, _ = c.unsent.WriteTo(c.to)
@@ -199,7 +199,8 @@ func (c *client) stopsReading() {
 	c.wire.stuck = make(chan struct{})
 }
 
-// counted checks all counters.
+// The counted method checks the server's counters of protocol faults. The parameter want lists the
+// nonzero counters as "REASON COUNT", separated by commas.
 func (c *client) counted(want string) {
 	c.t.Helper()
 	var got []string
@@ -213,7 +214,7 @@ func (c *client) counted(want string) {
 	}
 }
 
-// literals encodes alternating names and values as a header block without indexing.
+// The literals helper encodes alternating names and values as a header block without indexing.
 func literals(fields ...string) []byte {
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
@@ -239,7 +240,7 @@ func (c *client) post(id uint32, more ...string) {
 
 func (c *client) data(id uint32, end bool, text string) { _ = c.WriteData(id, end, []byte(text)) }
 
-// upload writes n body bytes.
+// The upload method sends n bytes of request body on the stream with the given ID.
 func (c *client) upload(id uint32, n int) {
 	for ; n > 0; n -= maxFrameSize {
 		_ = c.WriteData(id, false, make([]byte, min(n, maxFrameSize)))

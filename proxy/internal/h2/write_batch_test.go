@@ -9,8 +9,8 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// beside connects another client to the same server as c. It returns that client and a function
-// that closes it.
+// The beside helper connects another client to the same server as c. It returns that client and a
+// function that closes it.
 func (c *client) beside() (_ *client, end func()) {
 	from, to := io.Pipe()
 	o := &client{t: c.t, to: to, serve: c.serve, panics: c.panics}

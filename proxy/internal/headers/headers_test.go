@@ -96,7 +96,7 @@ func sectionOf(lines ...string) *h1.Section {
 	return &requestOf(lines...).Section
 }
 
-// requestOf parses a GET for example.com with these header lines.
+// requestOf returns a parsed GET for example.com with the given header lines.
 func requestOf(lines ...string) *h1.Request {
 	req := new(h1.Request)
 	head := "GET / HTTP/1.1\r\nHost: example.com\r\n"

@@ -30,8 +30,8 @@ func TestALongTailIsNotOverdue(t *testing.T) {
 	}
 }
 
-// A member with a high average latency is an outlier even if some of its responses, such as static
-// files, are fast.
+// A member with a high average latency must count as an outlier even if some of its responses, such
+// as static files, are fast.
 func TestIsOutlierWithSomeTimelyResponses(t *testing.T) {
 	now := time.Now()
 	for latency, want := range map[time.Duration]bool{3 * usualTime: false, 5 * usualTime: true} {

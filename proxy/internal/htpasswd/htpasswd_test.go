@@ -87,7 +87,7 @@ func TestFileIsReloaded(t *testing.T) {
 	want("a missing file rejects all users", false, false)
 }
 
-// slow is a fake password hash that takes a second to verify.
+// The slow type is a fake password hash that takes a second to verify.
 type slow struct{ calls atomic.Int32 }
 
 func (s *slow) MatchesPassword(p string) bool {

@@ -57,7 +57,7 @@ func memberPair(t *testing.T, kind string) (*Conn, net.Conn) {
 	return c, m
 }
 
-// arrives waits until data is readable on c. It does nothing if c is not a socket.
+// The arrives helper waits until data is readable on c. It does nothing if c is not a socket.
 func arrives(t *testing.T, c *Conn) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); c.Peek() == socket.PeekEmpty; runtime.Gosched() {

@@ -279,8 +279,8 @@ func TestOpenResumesTLS(t *testing.T) {
 	defer ps.CloseIdle()
 	cfg := &tls.Config{RootCAs: m.roots}
 	for n, resumed := range []bool{false, true} {
-		// Changing Conns simulates a reload. The TLS settings stay the same, so the session must be
-		// resumed.
+		// Changing the option Conns simulates a reload. The TLS settings stay the same, so the TLS
+		// session must be resumed.
 		p := ps.PoolFor(Destination{Addr: m.addr, TLS: true, Kind: ToOrigin}, &Options{TLS: cfg, Conns: 5 + n}, 10*time.Second)
 		c, err := p.Open(t.Context(), ConnRequest{}, func(error) {})
 		if err != nil {

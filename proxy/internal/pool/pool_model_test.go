@@ -31,7 +31,7 @@ type poolWalk struct {
 	over string // the first violation
 }
 
-// walked records one request for a connection during a poolWalk.
+// The walked type records the times and the result of one request for a connection in a poolWalk.
 type walked struct {
 	start, granted, end time.Time // granted is when it got a connection or a slot; zero if never
 	cancelled           bool
@@ -167,7 +167,7 @@ func (w *poolWalk) wrong(format string, args ...any) {
 	}
 }
 
-// look checks the pool's invariants.
+// The look method checks the pool's invariants.
 func (w *poolWalk) look(p *Pool) {
 	s, most := p.stats(), w.reach[0].Conns
 	if s.Open > most || s.Idle > s.Open || s.Waiting > 0 && (s.Idle > 0 || s.Open < most) {
@@ -202,7 +202,7 @@ func (w *poolWalk) check() {
 	}
 }
 
-// checkTurn checks that no later request was served while r waited.
+// checkTurn checks that no later request was served while the request r waited.
 func (w *poolWalk) checkTurn(r *walked) {
 	until := r.granted
 	if until.IsZero() {

@@ -71,7 +71,7 @@ func (l *poolLab) move(addr string) {
 	l.from.Store(&a)
 }
 
-// pool looks up the pool as a request does.
+// The pool method looks up the member's pool in the same way as the proxy does for each request.
 func (l *poolLab) pool() *Pool { return l.ps.PoolFor(l.dest, l.reach, time.Second) }
 
 // set applies new options, as a reload does.
@@ -95,7 +95,7 @@ func (l *poolLab) open() *Conn {
 	return c
 }
 
-// opens opens n connections and then releases them to the pool in order.
+// The opens helper opens n connections, and then releases them to the pool in order.
 func (l *poolLab) opens(n int) []*Conn {
 	l.t.Helper()
 	var list []*Conn
@@ -108,7 +108,7 @@ func (l *poolLab) opens(n int) []*Conn {
 	return list
 }
 
-// opening is a call of Open in progress.
+// The opening type is a call of Open in progress.
 type opening struct{ end atomic.Pointer[opened] }
 
 type opened struct {
@@ -128,7 +128,8 @@ func (l *poolLab) start(ctx context.Context, hdr []byte) *opening {
 	return o
 }
 
-// now waits until all goroutines block, and returns the result of the Open call so far.
+// The now method waits until all goroutines block, and returns the result of the Open call, which
+// may still be unfinished.
 func (o *opening) now() opened {
 	synctest.Wait()
 	if e := o.end.Load(); e != nil {
@@ -151,7 +152,7 @@ func (l *poolLab) wantStats(open, idle, waiting int) {
 	}
 }
 
-// closed reports whether the nth connection that the member got has been closed.
+// The closed method reports whether the member's nth connection has been closed.
 func (l *poolLab) closed(n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

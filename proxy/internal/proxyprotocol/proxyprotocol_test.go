@@ -166,7 +166,7 @@ func FuzzPROXYHeader(f *testing.F) {
 	})
 }
 
-// pieces is a reader that returns a fixed number of bytes per call.
+// The pieces type is a reader that returns a fixed number of bytes per call.
 type pieces struct {
 	b []byte
 	n int

@@ -371,8 +371,8 @@ func TestRestartsAndUpgradesCountEachRequestOnce(t *testing.T) {
 		s.run(time.Second, nil)
 		s.send(1, 0, 1)
 		s.run(time.Second, nil)
-		// After a restart, agent 0 has forgotten its own 5 earlier requests. After an upgrade it
-		// remembers them, and only the first report that it then receives is lost.
+		// After a restart, agent 0 has forgotten the 5 requests that it served earlier. After an
+		// upgrade, it remembers those requests and misses only the first report from another agent.
 		want := map[bool][]int{false: {11, 6, 6}, true: {7, 6, 6}}[isUpgrade]
 		for i, a := range s.agents {
 			if got := a.Remaining(a.Peek(AddrClient(clientNumber(0)), s.now())); got != want[i] {

@@ -20,7 +20,8 @@ type countedWrites struct {
 
 func (c *countedWrites) Write(p []byte) (int, error) { c.n++; return c.Conn.Write(p) }
 
-// wired returns both ends of a TLS connection over loopback, with the first byte already read.
+// The wired helper returns both ends of a TLS connection over loopback, with the first byte already
+// read.
 func wired(t *testing.T, client *tls.Config, wrap func(net.Conn) net.Conn) (*NonblockingWriter, *tls.Conn) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil) // for its certificate
@@ -96,8 +97,8 @@ func TestTLSRecordsAreCoalesced(t *testing.T) {
 	}
 }
 
-// gated is a connection whose next Write can be paused. If gate is set, Write receives from it
-// twice: once to signal that it has started, and once to wait for permission to continue.
+// The gated type is a connection whose next Write can be paused. If gate is set, Write receives
+// from it twice: once to signal that it has started, and once to wait for permission to continue.
 type gated struct {
 	net.Conn
 	gate chan struct{}

@@ -30,7 +30,7 @@ func pair(t *testing.T) (*Stream, net.Conn) {
 	return s, far
 }
 
-// arrives waits until data is readable.
+// The arrives helper waits until data is readable.
 func arrives(t *testing.T, s *Stream) {
 	t.Helper()
 	_ = s.nc.SetReadDeadline(time.Now().Add(10 * time.Second))

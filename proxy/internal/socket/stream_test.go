@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// The peer must receive a delayed write even if the socket is closed with unread input. Such a
-// close resets the connection and drops any unsent data.
+// After HoldUntilClose, the peer must receive the written data even if the socket is closed with
+// unread input. Such a close causes a TCP reset, which drops any unsent data.
 func TestHeldWriteSurvivesCloseWithUnreadInput(t *testing.T) {
 	s, peer := pair(t)
 	if _, err := io.WriteString(peer, "\r\n"); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // heldBatch starts a write batch that is not sent automatically. The returned function waits until
-// n requests have joined the batch, and returns it.
+// n requests have joined the batch, and then returns the batch.
 func heldBatch(t *testing.T) (take func(n int) *writeBatch) {
 	b := &writeBatch{n: 1}
 	b.entries[0], b.pollFDs[0].Fd = batchEntry{new(Stream), 1}, -1

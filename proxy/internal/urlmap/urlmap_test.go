@@ -13,8 +13,9 @@ import (
 	"backhand/proxy/internal/urlpath"
 )
 
-// testMapping returns a Mapper for a route from /public to /app, requested at
-// https://www.example.com. The farm reports has two static servers, one with TLS, and a node.
+// testMapping returns a Mapper for a route that rewrites /public to /app, requested at
+// https://www.example.com. The farm named "reports" has two static servers, one with TLS, and a
+// node.
 func testMapping(change func(*Mapper)) *Mapper {
 	snap := node.NewSnapshot(node.Parts{
 		Live: node.NewLiveSet(),
@@ -38,7 +39,8 @@ func testMapping(change func(*Mapper)) *Mapper {
 	return m
 }
 
-// mapCase is a mapping test case. An empty want means unchanged.
+// mapCase is a test case for URL mapping. If its want field is empty, the input must stay
+// unchanged.
 type mapCase struct {
 	what, in, want string
 	change         func(*Mapper)
@@ -265,7 +267,7 @@ func TestMappingOfAMembersPath(t *testing.T) {
 	}
 }
 
-// mappings returns a variety of Mappers.
+// The mappings helper returns a variety of Mappers.
 func mappings() []*Mapper {
 	return []*Mapper{
 		testMapping(nil),

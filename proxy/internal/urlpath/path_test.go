@@ -73,7 +73,7 @@ func TestAlternativeInterpretations(t *testing.T) {
 	}
 }
 
-// The error shows the client a short ASCII excerpt of the ambiguous part of the path.
+// The error for an ambiguous path must show the client a short ASCII excerpt of the ambiguous part.
 func TestAmbiguousPart(t *testing.T) {
 	for _, tc := range []struct {
 		in   string

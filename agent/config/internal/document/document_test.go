@@ -10,7 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// listing returns each leaf of the tree with its line: "route.0.path:3 /".
+// The listing helper returns one string for each value in the parsed TOML tree. The string holds
+// the key, line number and value, as in "route.0.path:3 /".
 func listing(prefix string, t *table) []string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(t.keys)) {

@@ -198,7 +198,8 @@ func TestConvertedCapturesBehaveLikeOriginalServers(t *testing.T) {
 	}
 }
 
-// writeErrorPages writes the pages of captureSources, where Apache's user can read them.
+// writeErrorPages writes the error pages that the configurations in captureSources refer to. It
+// makes the files readable by Apache's user.
 func writeErrorPages(t *testing.T, dir string) {
 	const head = "HTTP/1.0 503 Service Unavailable\r\nContent-Type: text/html\r\n\r\n"
 	for name, body := range map[string]string{"outage": outagePage, "other": "another page"} {

@@ -28,7 +28,8 @@ func (g generator) maybe(n int, text string) string {
 	return text
 }
 
-// rare occasionally returns one of the choices if g.exotic is set. Otherwise it returns "".
+// The rare method occasionally returns one of the choices if g.exotic is set. Otherwise it returns
+// "".
 func (g generator) rare(choices ...string) string {
 	if !g.exotic {
 		return ""
@@ -77,7 +78,7 @@ func (g generator) replacement(prefix string) string {
 	return to
 }
 
-// request returns a random request in the form that ask takes.
+// request returns a random request in the form "METHOD HOST TARGET USER-AGENT".
 func (g generator) request() string {
 	path := g.pick("", "/a", "/a", "/a/b", "/a/b/c", "/ab", "/b", "/b/a", "/x") +
 		g.pick("", "", "/", "/", "x", "/x", "/x.php", "/X.PHP", "/.git/x", "/x?q=1")

@@ -31,7 +31,7 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-// alone converts a configuration that has no other files to include.
+// The alone helper converts a configuration that consists of a single file.
 func alone(name, text string) (*Result, error) {
 	return (&converter{glob: func(string) ([]string, error) { return nil, nil }}).run(name, []byte(text))
 }
@@ -69,8 +69,8 @@ func frontend(text string) string {
 }
 func passed(text string) string { return "ProxyPass / http://10.0.0.1/\n" + text }
 
-// meanings lists source configurations and the text expected from converting each. In want, "..."
-// matches any text.
+// The meanings table lists source configurations and the text expected from converting each. In the
+// expected text, "..." matches anything.
 var meanings = []struct{ what, text, want string }{
 	{"wiki markup is ignored", "<!IfModule? mod_backhand.c>\nMulticastStats? 10.0.0.255:4445\nAcceptStats? 10.0.0.0/24\n</!IfModule?>", `include "network" "10.0.0.0/24"...send = ["10.0.0.255:4445"]`},
 	{"only scripts are balanced", "MulticastStats 10.0.0.1 10.0.0.255:4445\nAcceptStats 10.0.0.0/24\n<Files .php|.asp>\nBackhandFromSO a.so byHostname www\n</Files>", `[[serve]]...(\.php|\.asp)(/|$)...["byHostname www"]...["off"]`},
@@ -210,8 +210,8 @@ func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 	}
 }
 
-// FuzzConvert checks that the result is valid TOML and cites the line of every directive that is
-// not just a container.
+// FuzzConvert checks that the converted configuration is valid TOML. The result must also cite the
+// source line of every directive, except for directives that only enclose others.
 func FuzzConvert(f *testing.F) {
 	for _, file := range samples {
 		f.Add(sample(f, file))

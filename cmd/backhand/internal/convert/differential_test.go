@@ -134,8 +134,8 @@ func compareWithProgram(t *testing.T, l *lab.Lab, agent, program, text string, g
 	return exact
 }
 
-// explains reports whether the converter's remark explains why the agent's response (got) differs
-// from the original server's (want).
+// The explains helper reports whether the converter's remark accounts for the difference between
+// the agent's response (got) and the original server's response (want).
 func explains(r Remark, want, got string) bool {
 	served, wasServed := strings.HasPrefix(got, "200 900"), strings.HasPrefix(want, "200 900")
 	about := func(words ...string) bool {
@@ -159,6 +159,6 @@ func explains(r Remark, want, got string) bool {
 	case about("use_backend", "location ~"): // the request goes elsewhere
 		return true
 	}
-	// If a rule that allows requests was not converted, a later rule may deny them.
+	// If a rule that allows requests was not converted, a later rule may deny those requests.
 	return !served && about("allow", "granted", "Allow")
 }

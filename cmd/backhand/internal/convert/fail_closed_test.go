@@ -31,9 +31,9 @@ func tlsHost(name, text string) string {
 		passed(text) + "\n</VirtualHost>\n"
 }
 
-// closures lists configurations for which the converter may have to block routes, because it cannot
-// convert an access rule. closedBy is the first directive that must be reported as the cause, or ""
-// for none. Each case also has the number of routes that must still lead to a server.
+// The closures table lists configurations for which the converter may have to block routes, because
+// it cannot convert an access rule. closedBy is the first directive that must be reported as the
+// cause, or "" for none. Each case also has the number of routes that must still lead to a server.
 var closures = []struct {
 	text, closedBy string
 	served         int

@@ -93,8 +93,8 @@ func TestModBackhandExampleConvertsAndRuns(t *testing.T) {
 	answers(t, client, "10.58.4.1", "/backhand/", "200")
 }
 
-// The original server runs its configuration on host 1, and the agent runs the conversion on host
-// 4. The other hosts send requests to both.
+// The test sends the same requests to the original server on host 1 and to an agent with the
+// converted configuration on host 4. Both must respond alike.
 func TestConvertedConfigsBehaveLikeOriginalServers(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "haproxy", "apache2")
 	program, l := agenttest.BuildAgent(t), lab.New(t, 4)

@@ -21,8 +21,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// testOptions returns options with a fake resolver. It knows example.com, which httptest's
-// certificate covers, and two more names.
+// testOptions returns options with a fake resolver. The resolver knows example.com, which
+// httptest's certificate covers, as well as other.test and half.test.
 func testOptions() Options {
 	loopback := netip.MustParseAddr("127.0.0.1")
 	return Options{
