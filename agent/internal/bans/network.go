@@ -5,6 +5,7 @@ package bans
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -57,11 +58,9 @@ func Parse(text string) (netip.Prefix, error) {
 		return netip.Prefix{}, fmt.Errorf("%s is too large: the limits are /%d for IPv4 and /%d for "+
 			"IPv6; use route.deny for more", text, minBits4, minBits6)
 	}
-	for _, l := range local {
-		if p.Overlaps(l) {
-			return netip.Prefix{}, fmt.Errorf("%s includes localhost or the unspecified address, "+
-				"which cannot be banned", text)
-		}
+	if slices.ContainsFunc(local, p.Overlaps) {
+		return netip.Prefix{}, fmt.Errorf("%s includes localhost or the unspecified address, "+
+			"which cannot be banned", text)
 	}
 	return p, nil
 }
