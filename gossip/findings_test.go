@@ -12,6 +12,7 @@ import (
 
 	"backhand/gossip"
 	"backhand/gossip/gossiptest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -56,6 +57,7 @@ func (a *agent) mustLog(t *testing.T, kind string, began, over int) {
 }
 
 func TestIsolationFinding(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -198,6 +200,7 @@ func TestNoLoopback(t *testing.T) {
 }
 
 func TestIGMPSnoopingFinding(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)

@@ -22,6 +22,7 @@ import (
 
 	"backhand/gossip"
 	"backhand/gossip/gossiptest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -200,6 +201,7 @@ func TestPartitionHeals(t *testing.T) {
 // When a network partition ends, the first node that receives a beat must reply at once with its
 // own beat. Until both nodes have received a recent beat, they refuse each other's requests.
 func TestBothSidesRecoverAfterPartition(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	for parted, times := range map[time.Duration]int{20 * time.Second: 10, 2 * time.Hour: 1} {
 		synctest.Test(t, func(t *testing.T) {

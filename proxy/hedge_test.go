@@ -125,6 +125,7 @@ func (l *lab) earn(n int) { l.steady(n*hedging.Cost, usualTime+time.Millisecond,
 // Hedging must hide one slow member among eleven. The test uses the default balancing chain and
 // sends 200 GETs per second, which normally take 20 ms each.
 func TestOneMemberOfElevenLags(t *testing.T) {
+	skipUnlessFullSuite(t)
 	for _, tc := range []struct {
 		name   string
 		nodes  bool

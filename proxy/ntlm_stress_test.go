@@ -79,6 +79,7 @@ func (g *guest) answer(in *bufio.Reader) (asked string, err error) {
 // No client may ever be served as another user. There are fewer member connections than clients, so
 // connections are constantly taken away from the clients that logged in on them.
 func TestConnAuthStress(t *testing.T) {
+	skipUnlessFullSuite(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	var members []net.Addr

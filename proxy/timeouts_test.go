@@ -211,6 +211,7 @@ func pausing(ctx context.Context, pause time.Duration, parts ...string) io.Reade
 }
 
 func TestStreamsMayPause(t *testing.T) {
+	skipUnlessFullSuite(t)
 	const long = 4 * time.Minute // longer than a client may pause in an ordinary body
 	for _, tc := range []struct {
 		what   string

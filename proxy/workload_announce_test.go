@@ -8,9 +8,7 @@ import (
 )
 
 func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
-	if !isFullSuite() {
-		t.Skip("slow test: set BACKHAND_TEST=all")
-	}
+	skipUnlessFullSuite(t)
 	const load, work = 0.85, 0.4
 	w, capacity := workload{fronts: 4, from: 10, to: 40, announce: true}, 0.0
 	for i, cpus := range slices.Repeat([]int{2, 4, 4, 8}, 6) {

@@ -56,10 +56,11 @@ func checkMean(t *testing.T, got workloadResult, baseline workload, maxRatio flo
 }
 
 func TestWorkloadsAgainstLeastConnections(t *testing.T) {
+	skipUnlessFullSuite(t)
 	for maxRatio, names := range map[float64]string{
 		0.5:  "chatty-polls",
-		1:    "quiet" + inFullSuite("two-slow unequal-hosts mostly-waiting"),
-		1.15: "broken-url" + inFullSuite("mixed llm polls/older"),
+		1:    "quiet two-slow unequal-hosts mostly-waiting",
+		1.15: "broken-url mixed llm polls/older",
 	} {
 		forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 			w.leastConn = true
@@ -84,6 +85,7 @@ func TestWorkloadsAfterAnOutage(t *testing.T) {
 }
 
 func TestWorkloadsWithLearnedCapacity(t *testing.T) {
+	skipUnlessFullSuite(t)
 	forWorkloads(t, "unequal-workers unequal-cpus cold-start", func(t *testing.T, w workload, got workloadResult) {
 		w.capacity = true
 		checkMean(t, got, w, 1.15)
@@ -91,7 +93,8 @@ func TestWorkloadsWithLearnedCapacity(t *testing.T) {
 }
 
 func TestWorkloadsWithIdleStreams(t *testing.T) {
-	names := "events polls" + inFullSuite("events/agentless polls/agentless downloads")
+	skipUnlessFullSuite(t)
+	names := "events polls events/agentless polls/agentless downloads"
 	forWorkloads(t, names, func(t *testing.T, _ workload, got workloadResult) {
 		if got.mean > 120 || got.failed > 0 {
 			t.Error("streams delay pages of 100 ms")
@@ -131,6 +134,7 @@ func TestWorkloadsRecoverFromOverload(t *testing.T) {
 }
 
 func TestWorkloadsLiftAUselessLimit(t *testing.T) {
+	skipUnlessFullSuite(t)
 	forWorkloads(t, "slower-and-busier", func(t *testing.T, _ workload, got workloadResult) {
 		if got.failed > 2 || got.mean > 1700 {
 			t.Error("the limit stayed on servers that answer any number of requests in 1.2 s")
@@ -139,8 +143,8 @@ func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 }
 
 func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
-	names := "slow-database traffic-rise slow-uploads" +
-		inFullSuite("burst-of-posts rise-of-searches rare-reports")
+	skipUnlessFullSuite(t)
+	names := "slow-database traffic-rise slow-uploads burst-of-posts rise-of-searches rare-reports"
 	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
 		if w.unprotected = true; got.maxQueue > 0 || got.failed > 0 {
 			checkMean(t, got, w, 1.15)

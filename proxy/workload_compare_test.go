@@ -10,6 +10,13 @@ import (
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
+func skipUnlessFullSuite(t *testing.T) {
+	t.Helper()
+	if !isFullSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all")
+	}
+}
+
 // isLongSuite reports whether the full suite is running without the race detector. With the race
 // detector, the comparisons of balancing policies would take minutes.
 func isLongSuite() bool { return isFullSuite() && !hasRaceDetector() }

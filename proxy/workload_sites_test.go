@@ -22,12 +22,10 @@ func selectSites(t *testing.T) (first, last uint64) {
 			t.Fatalf("invalid -workload.sites %q: want a range such as 1-400", *workloadSites)
 		}
 		return first, last
-	case hasRaceDetector():
-		return 1, 3
-	case isFullSuite():
+	case isLongSuite():
 		return 1, 36
 	}
-	return 1, 6
+	return 1, 3
 }
 
 // TestWorkloadGeneratedSites compares the default balancing chain with least connections on

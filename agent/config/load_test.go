@@ -7,6 +7,7 @@ import (
 
 	"backhand/agent/config/internal/document"
 	"backhand/candidacy"
+	"backhand/gossip/gossiptest/lab"
 )
 
 func TestMultiLineListElements(t *testing.T) {
@@ -25,6 +26,7 @@ func TestMultiLineListElements(t *testing.T) {
 // Large files must parse quickly. Each of these inputs would be very slow if the parser rescanned
 // the whole text for every line.
 func TestLargeFilesParseInBoundedTime(t *testing.T) {
+	lab.Long(t)
 	var keys strings.Builder
 	for i := range 6000 {
 		fmt.Fprintf(&keys, "x%d=1\n", i)

@@ -4,10 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
 func TestUnicastLowersNoteRate(t *testing.T) {
+	lab.Long(t)
 	const seconds = 60
 	for name, tc := range map[string]struct {
 		audience Audience

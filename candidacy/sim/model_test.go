@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // A simulated origin server has a fixed number of workers (slots). When there are more requests
@@ -105,6 +107,7 @@ func TestQueues(t *testing.T) {
 }
 
 func TestBoundedPareto(t *testing.T) {
+	lab.Long(t)
 	for _, c := range []struct{ mean, alpha, cv float64 }{{0.05, 1.5, 2.3}, {1, 2.5, 0.5}, {3, 1, 1.5}, {1, 2, 1}} {
 		p := newBoundedPareto(c.mean, c.alpha, c.cv)
 		rng := newRandStream(1, 1)

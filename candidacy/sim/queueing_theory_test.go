@@ -45,6 +45,7 @@ func sojourn(c int, load float64) float64 {
 }
 
 func TestMatchesQueueingTheory(t *testing.T) {
+	lab.Long(t)
 	four, twenty := sojourn(4, 0.85), sojourn(20, 0.8)
 	for _, c := range []struct {
 		name  string

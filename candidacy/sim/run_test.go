@@ -147,6 +147,7 @@ func TestEveryRequestEndsOnce(t *testing.T) {
 }
 
 func TestPoliciesGetSameRequests(t *testing.T) {
+	lab.Long(t)
 	rep, err := Run(t.Context(), withAll(t, `"auto"`), Options{Workers: 4})
 	if err != nil {
 		t.Fatal(err)
@@ -179,6 +180,7 @@ rival = "round-robin"
 `
 
 func TestFailures(t *testing.T) {
+	lab.Long(t)
 	for _, c := range []struct {
 		name   string
 		text   string

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 func refuse(int) *orderFailure {
@@ -84,6 +86,7 @@ func TestPartitionCostsOneOrderPerSide(t *testing.T) {
 }
 
 func TestCAOutageOfOneDay(t *testing.T) {
+	lab.Long(t)
 	inWorld(t, func(w *world) {
 		w.beforeRenewal()
 		w.stop(3)

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 var (
@@ -397,6 +399,7 @@ func TestPinnedNamesStayResolved(t *testing.T) {
 }
 
 func TestNamesAreBounded(t *testing.T) {
+	lab.Long(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		w.Pin([]string{"app.test"})
 		for i := range 300 {

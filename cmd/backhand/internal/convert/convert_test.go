@@ -10,6 +10,8 @@ import (
 
 	"github.com/BurntSushi/toml"
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 var (
@@ -213,6 +215,9 @@ func TestSyntaxErrorsReportTheirLine(t *testing.T) {
 // FuzzConvert checks that the converted configuration is valid TOML. The result must also cite the
 // source line of every directive, except for directives that only enclose others.
 func FuzzConvert(f *testing.F) {
+	if flag.Lookup("test.fuzz").Value.String() == "" {
+		lab.Long(f) // the seeds alone take several seconds
+	}
 	for _, file := range samples {
 		f.Add(sample(f, file))
 	}
