@@ -131,6 +131,7 @@ func (s browserSetup) args(dir string) []string {
 	args := []string{
 		"--headless", "--no-sandbox", "--no-proxy-server", "--disable-gpu", "--no-first-run", "--log-level=3",
 		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + dir,
+		"--disable-background-timer-throttling", // or a new tab's timers fire once per second
 	}
 	for name, value := range s.flags() {
 		args = append(args, "--"+name+"="+value)

@@ -65,7 +65,7 @@ new PerformanceObserver(list => list.getEntries().filter(e => e.initiatorType ==
 		const text = await res.text(), [, release] = text.match("^" + site + "-(\\w+) order" + i + "$") ?? [];
 		if (!release) throw url + ": " + res.status + " " + text;
 		window.release = release;
-		await new Promise(resolve => setTimeout(resolve, 10));
+		await new Promise(resolve => setTimeout(resolve, 25));
 	}
 })().catch(e => failure = String(e));
 ""`
