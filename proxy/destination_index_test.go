@@ -108,6 +108,9 @@ func TestWorkDoesNotGrowWithRewritesToOneDirectory(t *testing.T) {
 				if guard == "below" && inherit == InheritDefault && !strings.Contains(target, "N") {
 					b.entrances = 0 // growth is expected: every route reaches paths that the others protect
 				}
+				if hasRaceDetector() {
+					b.allocations = 0 // sync.Pool then drops items at random
+				}
 				if b.lookups > a.lookups || b.allocations >= a.allocations+many-few || b.entrances > a.entrances+1 {
 					t.Errorf("to %s, guard %s, inherit %d: %d routes cost %+v, and %d cost %+v", target, guard, inherit, few, a, many, b)
 				}

@@ -113,7 +113,7 @@ func stallHTTP2Transfers(t *testing.T, scheme, method string) {
 	}
 	h.until("it reports the delay", func() bool {
 		return slices.ContainsFunc(h.view().Findings, func(f status.Finding) bool {
-			return f.Kind == "room" && strings.Contains(f.Text, "HTTP/2 requests")
+			return f.Kind == "room" && strings.Contains(f.Text, "requests were delayed")
 		})
 	})
 	peak := 0 // KiB

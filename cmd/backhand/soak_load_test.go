@@ -115,7 +115,11 @@ const minSoakOperations = 10
 
 // start starts the clients. The returned function waits for the clients to finish and closes their
 // connections.
-func (l *soakLoad) start() (stop func()) {
+//
+// Each client ends by itself after twice the operations that fit into d. Otherwise, on a slow
+// machine, the load would delay the commands that have to finish before it is stopped.
+func (l *soakLoad) start(d time.Duration) (stop func()) {
+	maxOperations := int(2 * d.Seconds() * float64(*soakRate))
 	var wg sync.WaitGroup
 	var stopped atomic.Bool
 	round, endRound := context.WithCancel(context.Background())
@@ -124,7 +128,7 @@ func (l *soakLoad) start() (stop func()) {
 		wg.Go(func() {
 			s, tick := sessions[client.transport], time.Tick(time.Second/time.Duration(*soakRate))
 			defer s.closeWebSocket()
-			for n := 0; (n < minSoakOperations || !stopped.Load()) && l.failed.Load() < 10; n++ {
+			for n := 0; (n < minSoakOperations || n < maxOperations && !stopped.Load()) && l.failed.Load() < 10; n++ {
 				<-tick
 				id := fmt.Sprint("id", l.operations.Add(1))
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

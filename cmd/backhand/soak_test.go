@@ -109,7 +109,7 @@ func (c *soakCluster) round(load *soakLoad, d time.Duration, upgrade bool) {
 	for _, h := range c.agents {
 		h.must(os.Truncate(filepath.Join(h.dir, "access"), 0))
 	}
-	stop := load.start()
+	stop := load.start(d)
 	defer stop()
 	var replaced []int
 	pause := d / time.Duration(len(c.agents)+1)
