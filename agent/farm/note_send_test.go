@@ -202,10 +202,10 @@ func TestRepeats(t *testing.T) {
 		within    time.Duration
 		notes     int // the maximum in that time
 	}{
-		"a few states take ten seconds and few notes": {3, 10 * time.Second, 3},
-		"a hundred states":                             {100, 10 * time.Second, 20},
-		"a thousand states":                            {1000, 10 * time.Second, 160},
-		"many states take twenty datagrams per second": {3000, 20 * time.Second, 404},
+		"a few states":          {3, 10 * time.Second, 3},
+		"a hundred states":      {100, 10 * time.Second, 20},
+		"a thousand states":     {1000, 10 * time.Second, 160},
+		"three thousand states": {3000, 20 * time.Second, 404},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := manyPhysicals(tc.physicals)
