@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -422,10 +424,21 @@ func (l *lab) send(request string) reply { return l.sendTo(frontAddr, clientAddr
 
 func (l *lab) sendTo(to, from, request string) reply {
 	l.t.Helper()
+	// An Outcome is reported after the response. Let earlier requests report theirs first, so that
+	// outcomes are in the order of the requests.
+	if onTestGoroutine() {
+		synctest.Wait()
+	}
 	c := l.conn(from, to)
 	defer c.Close()
 	go func() { _, _ = io.WriteString(c, strings.ReplaceAll(request, "\n", "\r\n")) }()
 	return l.read(c, strings.Fields(request)[0])
+}
+
+// onTestGoroutine reports whether the caller runs on the test's own goroutine. Only one goroutine
+// may call synctest.Wait at a time.
+func onTestGoroutine() bool {
+	return bytes.Contains(debug.Stack(), []byte("\ntesting.tRunner("))
 }
 
 func (l *lab) read(c net.Conn, method string) reply {
