@@ -33,6 +33,7 @@ type Farm struct {
 
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
 	mix          StatusMix // of the median member
+	capacity     float64   // of the live candidates
 	history      *farmHistory
 	live         *LiveSet // the members' Live values; may be nil
 }
@@ -49,7 +50,9 @@ type Fleet struct {
 
 // AllReachable reports whether no member is in backoff; see [Live.Unreachable]. A false result
 // means only that some may be.
-func (f *Farm) AllReachable(now time.Time) bool { return f.live != nil && !f.live.anyUnreachable(now) }
+func (f *Farm) AllReachable(now time.Time) bool {
+	return f.live != nil && Nanos(now) >= f.live.backoffUntil.Load()
+}
 
 // SilentBeats is the number of missed beats after which a node counts as gone.
 const SilentBeats = 6

@@ -56,10 +56,10 @@ func (l *limiter) addSample(r *Metered, c *classState, slowdown float64) {
 	if c.backlogSince != l.calmAt {
 		c.backlogSince, c.backlog = l.calmAt, average{}
 	}
-	if excess := slowdown - math.Log(float64(r.concurrency))/2; r.waiter != nil {
-		l.limited.add(excess)
+	if r.waiter != nil {
+		l.limited.add(slowdown - math.Log(float64(r.concurrency))/2)
 	} else if r.concurrency > max(l.limit, limitForCapacity(l.slots)) {
-		l.unlimited.add(excess)
+		l.unlimited.add(slowdown - math.Log(float64(r.concurrency))/2)
 		c.backlog.add(slowdown)
 	}
 }
@@ -213,7 +213,7 @@ func (m *Meter) admitQueued() {
 // admitWaiter moves a request from the queue to the origin.
 func (m *Meter) admitWaiter(w *waiter) {
 	m.limiter.queue.remove(w)
-	w.since, w.concurrency, w.endedAtStart = m.updatedAt, m.active(), m.ended
+	w.requestStart = requestStart{m.updatedAt, m.active(), m.ended}
 	if w.wake != nil {
 		w.wake()
 	}

@@ -12,7 +12,7 @@ func limitedMeter() *Meter {
 	m := NewMeter(2, at(0))
 	m.Configure(MeterOptions{Slots: 2, Protect: true}, at(0))
 	for class := range uint64(3) {
-		m.classes.forClass(class).add(math.Log(0.1))
+		m.classes[class].add(math.Log(0.1))
 	}
 	m.limiter.slots = 2
 	m.limiter.setLimit(4, 0)
@@ -49,9 +49,9 @@ func TestQueueOrder(t *testing.T) {
 			q.recordEnd(true, 10*s, 0)
 		}
 		for _, wait := range tc.waits {
-			q.add(time.Minute - wait)
+			q.add(requestStart{startedAt: time.Minute - wait})
 		}
-		if got := time.Minute - q.next(time.Minute).since; got != tc.want {
+		if got := time.Minute - q.next(time.Minute).startedAt; got != tc.want {
 			t.Errorf("%s: admitted a request that has waited %v, want %v", tc.name, got, tc.want)
 		}
 	}
@@ -159,7 +159,7 @@ func TestLastingCollapseSetsALimit(t *testing.T) {
 func TestRequestsThatNeedNoWorkerAreNotQueued(t *testing.T) {
 	m := limitedMeter()
 	m.meanCost = 0.1
-	m.classes.forClass(3).add(math.Log(0.001))
+	m.classes[3].add(math.Log(0.001))
 	admit(m, at(0), 1, 10)
 	admit(m, at(0), 2, 10)
 	_, files := admit(m, at(0), 3, 20)
@@ -214,7 +214,7 @@ func TestOverloadIsDetected(t *testing.T) {
 
 func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 	m := limitedMeter()
-	m.limiter.limit, m.classes.forClass(1).missSeconds = 0, 0.1
+	m.limiter.limit, m.classes[1].missSeconds = 0, 0.1
 	if serve(m, 0, 0.001, 0.001); m.limiter.completions > 0 {
 		t.Errorf("%v completions were counted", m.limiter.completions)
 	}

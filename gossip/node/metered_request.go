@@ -1,6 +1,9 @@
 package node
 
-import "time"
+import (
+	"sync"
+	"time"
+)
 
 // Metered tracks one request at the origin from [Meter.Begin] to End, so that it is counted exactly
 // once. The methods do nothing on the zero value or after End. A Metered is not safe for concurrent
@@ -11,18 +14,21 @@ import "time"
 //	r.Work(now) // the client has caught up
 //	r.End(now, node.Completed, took, forPeer)
 type Metered struct {
-	_            noCopy
-	meter        *Meter // nil if there is no request
-	job          Job
+	_ [0]sync.Mutex // makes go vet report copies
+	requestStart
+	meter           *Meter      // nil if there is no request
+	class           *classState // nil for a stream
+	waiter          *waiter     // nil if it was not queued
+	pinned, waiting bool
+	waitedLong      bool // its response time is therefore meaningless
+	waitingSince    time.Duration
+}
+
+// requestStart is the state of the origin when a request began.
+type requestStart struct {
 	startedAt    time.Duration
-	concurrency  int         // active requests at its start, including itself
-	endedAtStart uint64      // Meter.ended at its start
-	counted      *classState // counts it as in flight; nil for a stream
-	waiter       *waiter     // nil if it was not queued
-	sample       fitSample   // set by End
-	waiting      bool
-	waitedLong   bool // its response time is therefore meaningless
-	waitingSince time.Duration
+	concurrency  int    // active requests, including this one
+	endedAtStart uint64 // Meter.ended
 }
 
 // Queued reports whether the request must wait for OnAdmit before it is sent to the origin.
@@ -49,13 +55,13 @@ func (r *Metered) SkipQueue() {
 
 // MarkStream says that the request has turned out to be a stream, so its duration is not measured.
 func (r *Metered) MarkStream(time.Time) {
-	if r.meter == nil || r.job.Stream {
+	if r.class == nil {
 		return
 	}
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	r.counted.inFlight--
-	r.job.Stream, r.counted = true, nil
+	r.class.inFlight--
+	r.class = nil
 }
 
 // Rest marks the request as waiting for the client or for an event. Until Work or End, it counts as
@@ -85,16 +91,8 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 
 // End records the request's result and duration, even during Rest. forPeer means it came by a hop.
 func (r *Metered) End(now time.Time, result Result, took time.Duration, forPeer bool) {
-	if r.meter == nil {
-		return
+	if r.meter != nil {
+		r.meter.endRequest(r, now, result, took, forPeer)
+		*r = Metered{}
 	}
-	r.meter.endRequest(r, now, result, took, forPeer)
-	r.meter.learnCapacity(&r.sample, float64(r.concurrency))
-	*r = Metered{}
 }
-
-// noCopy makes go vet report copies of the containing struct.
-type noCopy struct{}
-
-func (*noCopy) Lock()   {}
-func (*noCopy) Unlock() {}

@@ -94,13 +94,6 @@ func (m *Member) verdict(c Class) *verdict {
 	return &m.verdicts[c]
 }
 
-// comparison compares the live members of a farm for one snapshot.
-type comparison struct {
-	farm     *Farm
-	now      time.Time
-	capacity float64 // of all members
-}
-
 // classMember is a member with its history in the class that is being compared.
 type classMember struct {
 	*Member
@@ -109,20 +102,20 @@ type classMember struct {
 
 // compareMembers sets the members' verdicts.
 func (f *Farm) compareMembers(members []*Member, now time.Time) {
-	k, h := comparison{farm: f, now: now}, f.history
+	h := f.history
 	seconds := max(now.Sub(h.comparedAt), 0).Seconds()
 	h.comparedAt, f.mix = now, medianMix(members, (*Member).StatusMix)
 	for _, m := range members {
-		k.capacity += m.Capacity()
+		f.capacity += m.Capacity()
 	}
 	for _, m := range members {
 		m.Live.health.setBaseline(f.mix)
 		m.Live.probeDue.Store(false)
 		for c := Class(0); m.reportedSlowness(f) > slowTolerance && c < allPages; c++ {
-			k.setSlowness(m, c, m.reportedSlowness(f))
+			f.setSlowness(m, c, m.reportedSlowness(f))
 		}
 		if m.Live.classes.Load() == nil && m.announcesFailures(f) { // as for the Athena API
-			k.demote(m, allPages, true, uint32(minRequestsPerProbe*f.Fronts))
+			f.demote(m, allPages, true, uint32(minRequestsPerProbe*f.Fronts))
 		}
 	}
 	var measured []classMember
@@ -136,8 +129,8 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 		}
 		sent := float64(total - h.sentBefore[c])
 		h.sentBefore[c], h.rate[c] = total, (h.rate[c]*rateMemory+sent)/(rateMemory+seconds)
-		k.compareTimes(c, measured, math.Exp(-min(sent/float64(len(members))/memoryRounds, seconds/minMemory)))
-		k.compareResults(c, measured)
+		f.compareTimes(c, measured, math.Exp(-min(sent/float64(len(members))/memoryRounds, seconds/minMemory)))
+		f.compareResults(c, measured)
 	}
 	for _, m := range members {
 		m.Live.demotedAt = m.Demoted
@@ -179,23 +172,23 @@ func medianMix[T any](all []T, mix func(T) StatusMix) StatusMix {
 
 // skipsForShare returns how many requests a member skips between two of its own, if it gets the
 // given fraction of its capacity's share.
-func (k *comparison) skipsForShare(m *Member, fraction float64) uint32 {
-	return uint32(min(math.Round(k.capacity/m.Capacity()/fraction)-1, math.MaxInt32))
+func (f *Farm) skipsForShare(m *Member, fraction float64) uint32 {
+	return uint32(min(math.Round(f.capacity/m.Capacity()/fraction)-1, math.MaxInt32))
 }
 
 // setSlowness sets or clears the penalty for being slow.
-func (k *comparison) setSlowness(m *Member, c Class, slowness float64) {
+func (f *Farm) setSlowness(m *Member, c Class, slowness float64) {
 	if slowness > slowTolerance {
 		v := m.verdict(c)
-		fraction := warmUpRate * k.farm.Share / (k.farm.history.rate[c] * m.Capacity() / k.capacity)
-		v.Slowness, v.speedSkips = slowness, k.skipsForShare(m, min(max(fraction, minSlowShare), maxSlowShare))
+		fraction := warmUpRate * f.Share / (f.history.rate[c] * m.Capacity() / f.capacity)
+		v.Slowness, v.speedSkips = slowness, f.skipsForShare(m, min(max(fraction, minSlowShare), maxSlowShare))
 	} else if m.verdicts != nil {
 		m.verdicts[c] = verdict{}
 	}
 }
 
 // compareTimes finds the slow and the implausibly quick members. Older samples get the weight keep.
-func (k *comparison) compareTimes(c Class, members []classMember, keep float64) {
+func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 	squares, degrees := 1.0, 1.0 // assume widely varying times until there are samples
 	for _, m := range members {
 		sum, sumSquare := unpackFloats(m.newSums.Swap(0))
@@ -213,46 +206,46 @@ func (k *comparison) compareTimes(c Class, members []classMember, keep float64) 
 		m.quickTime.Store(int64(math.Exp(typical)/quickFactor*1e9) - int64(timeResolution))
 		excess, margin := m.sum/m.count-typical, 2*math.Sqrt(squares/degrees/m.count)
 		if excess-margin > math.Log(1.2) { // see setCapacities
-			m.Live.slowAt = k.now
+			m.Live.slowAt = f.history.comparedAt
 		}
 		// Use the reported slowness as far as our own samples allow. It is no evidence if it is
 		// within the typical time of this class, or within the noise of widely varying times.
-		reported := min(m.reportedSlowness(k.farm), 1/(m.Mu()*math.Exp(typical))) / math.Exp(max(squares/degrees-1, 0))
-		k.setSlowness(m.Member, c, min(max(reported, math.Exp(excess-margin)), math.Exp(excess+margin)))
+		reported := min(m.reportedSlowness(f), 1/(m.Mu()*math.Exp(typical))) / math.Exp(max(squares/degrees-1, 0))
+		f.setSlowness(m.Member, c, min(max(reported, math.Exp(excess-margin)), math.Exp(excess+margin)))
 		if m.quick.setBaseline(quickShare); m.quick.isOutlier() {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
-			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: k.skipsForShare(m.Member, fraction)}
+			*m.verdict(c) = verdict{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
 		}
 	}
 }
 
 // compareResults demotes the members whose results stand out, and schedules their probes.
-func (k *comparison) compareResults(c Class, members []classMember) {
+func (f *Farm) compareResults(c Class, members []classMember) {
 	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.statusMix() })
 	for _, m := range members {
 		m.health.setBaseline(baseline)
-		announced := m.announcesFailures(k.farm)
+		announced := m.announcesFailures(f)
 		confirmed := announced && c != allPages && m.badRun.Load() > 0
 		if !confirmed && !(m.health.isOutlier() && m.health.statusMix().farAbove(baseline)) {
 			continue
 		}
 		// The beats tell all fronts when announced failures end, so each can probe less often.
-		age, skips := k.now.Sub(FromNanos(m.lastBadAt.Load())), uint32(minRequestsPerProbe)
+		age, skips := f.history.comparedAt.Sub(FromNanos(m.lastBadAt.Load())), uint32(minRequestsPerProbe)
 		if age <= probeInterval {
 			skips = math.MaxUint32
-		} else if announced && k.farm.Fronts > 1 {
+		} else if announced && f.Fronts > 1 {
 			skips *= 2
 		}
-		if age <= maxProbeInterval || announced && age <= maxProbeInterval*time.Duration(k.farm.Fronts) {
-			k.demote(m.Member, c, confirmed || m.badRun.Load() >= 3, skips)
+		if age <= maxProbeInterval || announced && age <= maxProbeInterval*time.Duration(f.Fronts) {
+			f.demote(m.Member, c, confirmed || m.badRun.Load() >= 3, skips)
 		}
 	}
 }
 
 // demote avoids the member for a class until it has skipped so many requests.
-func (k *comparison) demote(m *Member, c Class, down bool, skips uint32) {
+func (f *Farm) demote(m *Member, c Class, down bool, skips uint32) {
 	v := m.verdict(c)
 	v.Failing, v.Down, v.errorSkips = true, down, skips
 	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= skips)
-	m.Demoted = cmp.Or(m.Live.demotedAt, k.now)
+	m.Demoted = cmp.Or(m.Live.demotedAt, f.history.comparedAt)
 }

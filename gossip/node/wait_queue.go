@@ -17,15 +17,13 @@ type waitQueue struct {
 
 // waiter is a request in a waitQueue.
 type waiter struct {
+	requestStart               // when it entered the queue, or was admitted
 	elem         *list.Element // nil once it has left the queue
-	since        time.Duration // when it entered the queue, or was admitted
-	concurrency  int           // active requests when it was admitted
-	endedAtStart uint64        // Meter.ended when it was admitted
 	wake         func()
 }
 
-func (q *waitQueue) add(now time.Duration) *waiter {
-	w := &waiter{since: now}
+func (q *waitQueue) add(s requestStart) *waiter {
+	w := &waiter{requestStart: s}
 	w.elem = q.PushBack(w)
 	return w
 }
@@ -54,7 +52,7 @@ func (q *waitQueue) next(now time.Duration) *waiter {
 	from, to := max(q.timeout-2*q.atOrigin, q.timeout/2), q.timeout*6/5
 	for e := q.Front(); ; e = e.Next() {
 		w := e.Value.(*waiter)
-		if q.gaveUp < minShare || now-w.since < from || now-w.since > to || e.Next() == nil {
+		if q.gaveUp < minShare || now-w.startedAt < from || now-w.startedAt > to || e.Next() == nil {
 			return w
 		}
 	}
