@@ -67,7 +67,7 @@ func (a *asked) logs(text string) {
 	a.t.Helper()
 	a.eventually(func() error {
 		if !strings.Contains(a.logged(), text) {
-			return fmt.Errorf("the log does not contain %q", text)
+			return fmt.Errorf("the log does not contain %q:\n%s", text, a.logged())
 		}
 		return nil
 	})

@@ -138,7 +138,10 @@ func (m *mirror) logResult(err error, now time.Time) {
 		m.loggedErr = ""
 		m.log.Info("mirroring works again")
 	case m.loggedErr == "", m.loggedErr != err.Error() && !now.Before(m.nextErrorLog):
-		m.loggedErr, m.nextErrorLog = err.Error(), now.Add(errorLogInterval)
+		if m.loggedErr != "" { // the first error is often transient, and must not hide the cause
+			m.nextErrorLog = now.Add(errorLogInterval)
+		}
+		m.loggedErr = err.Error()
 		m.log.Warn("cannot send updates to the mirror target; retrying", "err", err)
 	}
 }

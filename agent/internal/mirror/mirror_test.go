@@ -168,6 +168,20 @@ func TestMirrorToleratesTargetOutage(t *testing.T) {
 	})
 }
 
+func TestFirstErrorDoesNotHideTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, target, log := startMirror(t)
+		for _, text := range []string{"handshake timeout", "unknown authority", "connection reset"} {
+			target.answers(athena.Told{}, errors.New(text))
+			m.push(t, "app01")
+			time.Sleep(2 * maxRetryDelay)
+		}
+		if got := textOf(log); !strings.Contains(got, "unknown authority") || strings.Contains(got, "reset") {
+			t.Errorf("the log must have the first two errors only:\n%s", got)
+		}
+	})
+}
+
 func TestMirrorResyncsRestartedTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
