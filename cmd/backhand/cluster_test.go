@@ -275,7 +275,7 @@ func TestSeedClusterOnRealHosts(t *testing.T) {
 	t.Run("requests are spread over the three members", c.spread)
 	t.Run("a PHP page sees the client's address", c.clientAddress)
 	t.Run("a host outside accept is counted but never becomes a candidate", c.foreigner)
-	t.Run("no request of any method fails when Apache is stopped on one of three", c.originStops)
+	t.Run("requests go to the others when Apache is stopped on one of three", c.originStops)
 	t.Run("a disconnected member is dropped within byAge and returns automatically", c.cable)
 	t.Run("a draining member gets no new requests", c.drain)
 	t.Run("an agent that is asked to stop loses no request", c.leaves)
@@ -387,7 +387,17 @@ func (c *seedCluster) originStops(t *testing.T) {
 	c.origins[0].Start(c.t) // it outlives this subtest
 	c.waitFor(t, map[string]status.State{victim: status.Up})
 	l.more(t, 200)
-	results := l.end()
+	// Apache closes its idle connections, and may do so just as a POST arrives. The agent cannot know
+	// that it was not processed, and must not repeat it. Each of the four clients can lose one.
+	lost := 0
+	results := slices.DeleteFunc(l.end(), func(r result) bool {
+		if r.method != http.MethodPost || r.at.After(stopped) || lost == 4 ||
+			!strings.Contains(fmt.Sprint(r.err), "closed the connection before responding") {
+			return false
+		}
+		lost++
+		return true
+	})
 	check(t, results, time.Time{})
 	after := slices.IndexFunc(results, func(r result) bool { return r.label == victim && r.at.After(stopped) })
 	if after < 0 {
