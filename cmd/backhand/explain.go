@@ -243,6 +243,9 @@ func routeHeading(e agent.Explanation) string {
 	s := "route " + e.Route
 	if e.Route == "" {
 		s = "no route"
+		if len(e.Rules) > 0 && e.Rules[len(e.Rules)-1].Key == "ban" {
+			s = "the client is banned, so no route applies"
+		}
 	}
 	if e.FarmOf != "" {
 		s += ", then " + e.FarmOf

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"backhand/agent"
+	"backhand/proxy"
 )
 
 // The explain command must split a URL without normalizing it, so that it sees exactly the bytes
@@ -47,6 +48,13 @@ func TestExplainedLastResort(t *testing.T) {
 		if got := b.String(); want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%q: %q, want %q", action, got, want)
 		}
+	}
+}
+
+func TestExplainSaysWhyABannedClientHasNoRoute(t *testing.T) {
+	e := agent.Explanation{Rules: []proxy.Met{{Key: "ban", Value: "192.0.2.7/32", From: "backhand ban"}}}
+	if got := routeHeading(e); !strings.Contains(got, "banned") {
+		t.Errorf("the heading %q does not mention the ban", got)
 	}
 }
 

@@ -111,9 +111,15 @@ func formatTopReport(r agent.TopReport) string {
 	hosts := pluralize(countAnswers(r.Hosts), "host")
 	summary := "No requests on " + hosts + "."
 	if r.Total.Requests > 0 {
-		summary = fmt.Sprintf("Last %s on %s: %s requests (%.1f/s), %s errors",
-			formatDuration(time.Duration(max(r.Seconds, 1))*time.Second), hosts, count(r.Total.Requests), r.Total.Rate,
-			count(r.Total.Errors))
+		total := func(n uint64, noun string) string {
+			if n != 1 {
+				noun += "s"
+			}
+			return count(n) + " " + noun
+		}
+		summary = fmt.Sprintf("Last %s on %s: %s (%.1f/s), %s",
+			formatDuration(time.Duration(max(r.Seconds, 1))*time.Second), hosts,
+			total(r.Total.Requests, "request"), r.Total.Rate, total(r.Total.Errors, "error"))
 		if r.Estimated {
 			summary += "; ~ marks estimates"
 		}
