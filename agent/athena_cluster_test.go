@@ -6,12 +6,14 @@ import (
 	"slices"
 	"testing"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
 // An update that is sent to one load balancer must reach the other. The two communicate by real
 // multicast on the loopback interface, with TTL 0.
 func TestAthena14UpdateAtOneFrontReachesTheOther(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	cluster := "test-" + node.NewID().Short()
 	farms := physes("jobs", "expect_update = \"1m\"", "app01", "app02")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -224,6 +225,7 @@ send = %q
 `
 
 func TestApacheReceivesHeartbeats(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	f := start(t, fmt.Sprintf(announcing, o.URL, "", a.group, a.group), Options{})

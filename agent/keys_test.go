@@ -15,6 +15,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -245,6 +246,7 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 // Adding or replacing keys on a single host must not cut it off from the cluster. The agent
 // postpones the change until the other hosts have the keys too, or until an operator forces it.
 func TestKeyChangeCannotPartitionCluster(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	c := startKeyCluster(t)
 	all, one, two := []int{0, 1, 2}, wire.NewKey(1), wire.NewKey(2)

@@ -27,6 +27,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/proxy"
 )
 
@@ -60,6 +61,7 @@ func TestRandomRoutes(t *testing.T) {
 // The generator must cover every route setting. If a field of config.Route has the same value in
 // all generated routes, its setting is missing from routeSettings.
 func TestRandomRoutesUseEverySetting(t *testing.T) {
+	lab.Long(t)
 	rt := newRouteFiles(t)
 	firstValues, varies := map[string]string{}, map[string]bool{}
 	var record func(name string, v reflect.Value)

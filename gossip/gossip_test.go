@@ -185,6 +185,7 @@ func TestSilence(t *testing.T) {
 }
 
 func TestPartitionHeals(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)

@@ -98,6 +98,7 @@ func sampleRequests() (all []Question) {
 // stay independent of the audit, the test uses only the router: a route matches a request if a
 // table with only that route selects it.
 func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
+	skipUnlessFullSuite(t)
 	chain, requests := anyChain(t), sampleRequests()
 	rapid.Check(t, func(t *rapid.T) {
 		list, hasOrigin := drawRoutes(t, chain), rapid.Bool().Draw(t, "origin")

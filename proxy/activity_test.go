@@ -102,6 +102,7 @@ func TestSlowOriginsCountAsLoad(t *testing.T) {
 // A slow reader must not count as origin load over real sockets, where the kernel buffers and
 // splices data. To simulate the stall, the test advances the handler's clock by one minute.
 func TestSlowReadersOverTCP(t *testing.T) {
+	skipUnlessFullSuite(t)
 	const size = 64 << 20
 	for what, head := range map[string]string{
 		"by splice": "HTTP/1.1 200 X\r\nContent-Length: " + strconv.Itoa(size) + "\r\n\r\n",

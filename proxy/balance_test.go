@@ -344,6 +344,7 @@ func TestLastResortOverAHop(t *testing.T) {
 // count as requests in flight, both in the front's byError step and in the load that its agent
 // reports.
 func TestFastFailuresDrawFewRequests(t *testing.T) {
+	skipUnlessFullSuite(t)
 	for _, tc := range []struct {
 		what        string
 		nodes       bool

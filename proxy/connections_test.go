@@ -119,6 +119,7 @@ func (l *lab) frontAndMember(front *Site, reach Reach) *Handler {
 }
 
 func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
+	skipUnlessFullSuite(t)
 	streams := 1100
 	if os.Getenv("BACKHAND_TEST") == "all" {
 		streams = 10_000

@@ -29,6 +29,7 @@ func TestWorkloadsWithAnnouncingMembers(t *testing.T) {
 // CPU count. Even with a wrong guess, the mean latency must stay close to that of least-connections
 // balancing.
 func TestWorkloadsWithAWrongGuessOfCapacity(t *testing.T) {
+	skipUnlessFullSuite(t)
 	w := workloads["unequal-cpus"]
 	w.fronts, w.announce = 3, true
 	got := w.play(t, *workloadSeed)

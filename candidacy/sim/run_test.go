@@ -117,6 +117,7 @@ func TestRunIsDeterministic(t *testing.T) {
 
 // Every simulated request must be counted exactly once, whatever kind of failure occurs.
 func TestEveryRequestEndsOnce(t *testing.T) {
+	lab.Long(t)
 	s := withAll(t, `"auto"`)
 	s.Seeds = []uint64{1}
 	for _, tk := range s.tasks() {

@@ -104,6 +104,7 @@ func (s *obeying) sees(a *agent.Agent, want ...string) {
 }
 
 func TestNodesAreDrainedFromAnyHost(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	arrived, finish := make(chan bool, 1), make(chan bool)
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { arrived <- true; <-finish }))

@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // The cost of a conversion must grow linearly with the size of the source. The test counts
 // allocations, because timings are unreliable on a busy machine.
 func TestConversionAllocatesLinearly(t *testing.T) {
+	lab.Long(t)
 	for name, parts := range map[string][3]string{
 		"nginx servers": {"http { gzip on;", "upstream u@ { server 10.0.0.1; }\n" +
 			"server { server_name s@.test; location /a/ { auth_request /x; } location / { proxy_pass http://u@; } }\n", "}"},
