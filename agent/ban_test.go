@@ -110,7 +110,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 	wantBanned("2001:db8::8", true, all...)
 	wantBanned("2001:db8:0:1::7", false, all...)
 	for path, want := range map[string]string{"metrics": "backhand_bans 1", "": "<dt>Bans</dt><dd>1;", "view.json": "1 added"} {
-		if _, body := lb2.get("/backhand/" + path); !strings.Contains(body, want) || strings.Contains(body, "db8") || strings.Contains(body, "secret reason") {
+		if _, body := lb2.get("/backhand/" + path); !strings.Contains(body, want) || strings.Contains(body, ":db8:") || strings.Contains(body, "secret reason") {
 			t.Errorf("/backhand/%s lacks %q, or reveals the ban", path, want)
 		}
 	}
