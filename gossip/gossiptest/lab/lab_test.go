@@ -275,7 +275,8 @@ func TestLabOfAKilledTestIsRemoved(t *testing.T) {
 	}
 	Need(t, "root", "ip", "nft")
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLabOfAKilledTestIsRemoved$")
-	cmd.Env = append(os.Environ(), "LAB_TO_BE_KILLED=yes")
+	// With its own TMPDIR, the child does not spend its timeout waiting for the machine-wide lock.
+	cmd.Env = append(os.Environ(), "LAB_TO_BE_KILLED=yes", "TMPDIR="+t.TempDir())
 	child := Start(t, cmd)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
