@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -56,6 +57,7 @@ func (f *fixture) hears(addr, want string) {
 }
 
 func TestAgentCheck(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	o, addr := origin(t, "o1"), freePort(t)
 	f := start(t, fmt.Sprintf(checked, o.URL, addr, "127.0.0.1"), Options{})
@@ -79,6 +81,7 @@ func TestAgentCheck(t *testing.T) {
 }
 
 func TestAgentCheckReportsLoad(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	entered, release := make(chan struct{}, 8), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -100,6 +103,7 @@ func TestAgentCheckReportsLoad(t *testing.T) {
 }
 
 func TestAgentCheckAcrossReloads(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	o, first, second := origin(t, "o1"), freePort(t), freePort(t)
 	f := start(t, fmt.Sprintf(checked, o.URL, first, "127.0.0.1"), Options{})

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -160,6 +161,7 @@ func TestAthenaMirrorGoesOverTLSWithAToken(t *testing.T) {
 
 // Agents can mirror to each other without serving any requests.
 func TestEnginesMirrorToEachOther(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	farms := physes("jobs", "", "app01", "app02")
 	one := startAsked(t, "mirror = true\n"+farms)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestAthenaReload(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	jobs := physes("jobs", "", "app01", "app02")
 	a := startAsked(t, jobs)

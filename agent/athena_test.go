@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/listeners"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -151,6 +152,7 @@ func TestAthena08BalanceReturnsExactlyOneServerName(t *testing.T) {
 }
 
 func TestAthena09NeverChoosesOffDownOrOutMembers(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	a := startAsked(t, `[[farm]]
 name = "jobs"

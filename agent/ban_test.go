@@ -102,6 +102,7 @@ func startBanPeers(t *testing.T, keys bool, names ...string) []*fixture {
 }
 
 func TestBanReachesAllLoadBalancers(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	all := startBanPeers(t, true, "lb1", "lb2", "lb3")
 	lb1, lb2, lb3 := all[0], all[1], all[2]

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component/componenttest"
+	"backhand/gossip/gossiptest/lab"
 )
 
 // startMutualTLSServer starts a server that requires a client certificate issued by ca, and
@@ -109,6 +110,7 @@ farm = "anonymous"
 }
 
 func TestMissingClientCertificateIsUsedOnceItAppears(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	ca, dir := componenttest.NewCA(t), t.TempDir()
 	ca.Write(t, dir, "unused", 1, "lb.test")

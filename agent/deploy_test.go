@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/rollout"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
 )
@@ -25,6 +26,7 @@ func startSoleMember(t *testing.T, app http.HandlerFunc) *fixture {
 }
 
 func TestDeployFailsRestartsAndRepairs(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	f := startSoleMember(t, func(http.ResponseWriter, *http.Request) {})
 	deploy := func(d Deployment, result error, want string) {

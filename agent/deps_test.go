@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 const module = "backhand"
@@ -301,6 +303,7 @@ func wrongImports(p listed) (complaints []string) {
 
 // The packages that make balancing decisions may use package net only to parse addresses.
 func TestDecisionsUseNoSockets(t *testing.T) {
+	lab.Long(t)
 	for _, p := range packages(t) {
 		if !slices.Contains(pure, p.short()) {
 			continue

@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/candidacy"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -153,6 +154,7 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 // PHP's default session cookie does not name a member, so bySession alone cannot make sessions
 // sticky. The status page warns about this.
 func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !hasCookie(r, "PHPSESSID") {

@@ -20,6 +20,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/sampler"
 )
 
@@ -37,6 +38,7 @@ func checkable(t *testing.T) (*httptest.Server, *atomic.Bool) {
 }
 
 func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	s, ill := checkable(t)
 	text := func(check string) string {
@@ -136,6 +138,7 @@ to = "http://other/y"
 // If a site's only member still serves requests, a health check that hangs must not mark the member
 // down. A health check that gets an error response must mark it down.
 func TestSiteWhoseCheckHangs(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	var answers atomic.Bool
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -134,6 +134,7 @@ func (f *fixture) rowOf(port int) (row status.Row, ok bool) {
 }
 
 func TestHostAnnouncedByApacheGetsRequests(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	a, o := newApache(t), origin(t, "o1")
 	port := portOf(t, o)

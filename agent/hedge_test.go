@@ -15,6 +15,7 @@ import (
 // A GET to a frozen server must also be sent to another member (hedged). Health checks do not catch
 // this case, because a stopped process still accepts connections.
 func TestGETToStoppedMemberIsHedged(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = %q }, { name = \"b\", url = %q } ]\n" +
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge\"]\n%s"

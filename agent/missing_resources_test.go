@@ -13,10 +13,12 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
 func TestInvalidCertificateAmongValidOnes(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	a, dir, addr, alone := componenttest.NewCA(t), t.TempDir(), freePort(t), freePort(t)
 	a.Write(t, dir, "www", 1, "www.test")

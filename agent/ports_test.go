@@ -6,10 +6,13 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // A reload can reassign a port from one component to another, such as from [[listen]] to [athena].
 func TestPortsMoveBetweenComponents(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	o := origin(t, "o1")
 	addr := freePort(t)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
 
@@ -116,6 +117,7 @@ func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 // member replies to the load balancer's beats. When the load balancer is stopped, it must report
 // that it is not ready, but keep serving for shutdown_delay.
 func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	gossip := func(listen, peer string) string {
 		return fmt.Sprintf("[gossip]\naccept = ['127.0.0.0/8']\ninterval = '100ms'\nlisten = %q\npeers = [%q]\n", listen, peer)

@@ -165,6 +165,7 @@ func TestBrokenPortIsReopened(t *testing.T) {
 }
 
 func TestFeaturesStayDisabledUntilTheirFilesExist(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	var told atomic.Bool

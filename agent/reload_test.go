@@ -10,10 +10,12 @@ import (
 	"testing"
 
 	"backhand/agent/config"
+	"backhand/gossip/gossiptest/lab"
 )
 
 // Reloads switch a route between two farms. No request may see the new route without its farm.
 func TestReloadToAnotherFarmFailsNoRequest(t *testing.T) {
+	lab.Long(t)
 	const file = "{head}\n[[farm]]\nname = %q\nmember = [ { name = \"a\", url = %q } ]\n[[route]]\npath = \"/\"\nfarm = %q\n"
 	files := []string{
 		fmt.Sprintf(file, "one", origin(t, "o1").URL, "one"), fmt.Sprintf(file, "two", origin(t, "o2").URL, "two"),

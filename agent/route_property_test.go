@@ -37,6 +37,7 @@ var routeSeeds = flag.String("routes.seeds", "1-15", "the seeds of TestRandomRou
 // check, reload and explain must agree with what happens to real requests. A failure prints the
 // seed and the routes.
 func TestRandomRoutes(t *testing.T) {
+	lab.Long(t)
 	var first, last uint64
 	if _, err := fmt.Sscanf(*routeSeeds, "%d-%d", &first, &last); err != nil {
 		t.Fatalf("-routes.seeds is %q: use a range such as 1-1000", *routeSeeds)

@@ -131,6 +131,7 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 // Some members decode %2F to a slash. A client must not be able to use that to reach a protected
 // path on the member.
 func TestEncodedSlashesOpenNoDestination(t *testing.T) {
+	skipUnlessFullSuite(t)
 	t.Parallel()
 	chain := anyChain(t)
 	paths := []string{""}

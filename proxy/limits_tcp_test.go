@@ -132,6 +132,7 @@ func sendsLarge(chunked bool) func(net.Conn) {
 // A client that reads nothing must be disconnected after the ClientIdle timeout, whether the body
 // is copied or spliced. The member connection is closed too, and no member failure is counted.
 func TestClientThatReadsNothing(t *testing.T) {
+	skipUnlessFullSuite(t)
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const idle = 400 * time.Millisecond
@@ -194,6 +195,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 }
 
 func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
+	skipUnlessFullSuite(t)
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const total = 500 * time.Millisecond

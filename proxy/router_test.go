@@ -210,6 +210,7 @@ func somePath(r *rand.Rand) string {
 // For any request, Explain reports the same route, farm, member and rejection as a real request
 // gets.
 func TestExplainAgreesWithRequests(t *testing.T) {
+	skipUnlessFullSuite(t)
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		for farm, port := range map[string]string{"web": "1", "intern": "2", "files": "3", "joe": "4"} {

@@ -20,6 +20,7 @@ import (
 
 // TestSignals sends a real agent the signals that an operator or a service manager sends.
 func TestSignals(t *testing.T) {
+	lab.Long(t)
 	t.Parallel()
 	entered, hang := make(chan struct{}), make(chan struct{})
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
