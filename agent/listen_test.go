@@ -180,6 +180,13 @@ func TestUnixListener(t *testing.T) {
 	if found := second.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
 		t.Errorf("a second agent on the socket has the findings %+v, want \"another process is listening\"", found)
 	}
+	second.stop() // first, or it would take over the free socket
+	if err := second.ended(); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := talk(t, dial(t, "unix", path), asking()); err != nil {
+		t.Errorf("after the second agent stopped, the socket returned %v", err)
+	}
 	f.stop()
 	if err := f.ended(); err != nil {
 		t.Fatal(err)
