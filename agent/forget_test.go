@@ -17,7 +17,8 @@ func startPeers(t *testing.T, keys bool, names ...string) (all []*fixture) {
 		port := freePort(t)
 		ports, quoted = append(ports, port), append(quoted, fmt.Sprintf("%q", port))
 	}
-	settings := "accept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\n"
+	// With a shorter interval, a delay below minPauseDuration would make the peers appear silent.
+	settings := "accept = [\"127.0.0.0/8\"]\ninterval = \"250ms\"\n"
 	if keys {
 		file := t.TempDir() + "/keys"
 		if err := os.WriteFile(file, []byte(keyText(wire.NewKey(1))), 0o600); err != nil {

@@ -271,12 +271,12 @@ func TestAgentCheckThatOpensLater(t *testing.T) {
 	taken := listenOn(t, "tcp", "127.0.0.1:0")
 	f := start(t, fmt.Sprintf(checked, o.URL, taken.Addr(), "127.0.0.1"), Options{})
 	want := "agent_check: listen " + taken.Addr().String() + ": the port is in use"
-	if found := f.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, want) {
+	if found := f.findingsExceptPauses(); len(found) != 1 || !strings.Contains(found[0].Text, want) {
 		t.Errorf("findings: %+v", found)
 	}
 	_ = taken.Close()
 	f.eventually(func() error {
-		if found := f.View().Findings; len(found) != 0 {
+		if found := f.findingsExceptPauses(); len(found) != 0 {
 			return fmt.Errorf("findings: %+v", found)
 		}
 		return nil

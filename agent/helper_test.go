@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
 )
 
 // fixture is an agent that runs in the test process on loopback, with a real configuration file.
@@ -109,6 +111,11 @@ func (f *fixture) ended() error {
 }
 
 func (f *fixture) client() *Client { return NewClient(f.dir) }
+
+// findingsExceptPauses returns the agent's findings. A busy machine can pause any test.
+func (f *fixture) findingsExceptPauses() []status.Finding {
+	return slices.DeleteFunc(f.View().Findings, func(x status.Finding) bool { return x.Kind == findingPaused })
+}
 
 func (f *fixture) eventually(holds func() error) {
 	f.t.Helper()

@@ -177,7 +177,7 @@ func TestUnixListener(t *testing.T) {
 		t.Errorf("after the reload, the connection returned %q, %v", body, err)
 	}
 	second := start(t, serving(o, listen), Options{}) // it still serves on its other address
-	if found := second.View().Findings; len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
+	if found := second.findingsExceptPauses(); len(found) != 1 || !strings.Contains(found[0].Text, "another process is listening") {
 		t.Errorf("a second agent on the socket has the findings %+v, want \"another process is listening\"", found)
 	}
 	second.stop() // first, or it would take over the free socket

@@ -17,7 +17,7 @@ func TestFailedReloadFinding(t *testing.T) {
 	if err := f.Reload(); err == nil {
 		t.Fatal("an invalid file was accepted")
 	}
-	found := f.View().Findings
+	found := f.findingsExceptPauses()
 	if len(found) != 1 || found[0].Kind != findingReload || !strings.Contains(found[0].Text, "nonsense") {
 		t.Errorf("findings: %+v", found)
 	}
@@ -28,7 +28,7 @@ func TestFailedReloadFinding(t *testing.T) {
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if found := f.View().Findings; len(found) != 0 {
+	if found := f.findingsExceptPauses(); len(found) != 0 {
 		t.Errorf("findings remain after a successful reload: %+v", found)
 	}
 }

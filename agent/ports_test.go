@@ -35,7 +35,7 @@ func TestPortsMoveBetweenComponents(t *testing.T) {
 			t.Errorf("%s returned %q", p.name, answer)
 		}
 	}
-	if found := f.View().Findings; len(found) != 0 {
+	if found := f.findingsExceptPauses(); len(found) != 0 {
 		t.Errorf("findings: %+v", found)
 	}
 }

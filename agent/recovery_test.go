@@ -85,7 +85,7 @@ func TestListenerThatOpensLater(t *testing.T) {
 	if status, body := f.get("/"); status != 200 {
 		t.Errorf("on the other address: got %d %q, want 200", status, body)
 	}
-	if found := f.View().Findings; len(found) != 1 || found[0].Kind != listeners.FindingKind || !strings.Contains(found[0].Text, addr) {
+	if found := f.findingsExceptPauses(); len(found) != 1 || found[0].Kind != listeners.FindingKind || !strings.Contains(found[0].Text, addr) {
 		t.Errorf("findings: %+v", found)
 	}
 	other.Close()
@@ -93,7 +93,7 @@ func TestListenerThatOpensLater(t *testing.T) {
 		_, _, err := get("http://" + addr + "/")
 		return err
 	})
-	if found := f.View().Findings; len(found) != 0 {
+	if found := f.findingsExceptPauses(); len(found) != 0 {
 		t.Errorf("findings remain after the listener opened: %+v", found)
 	}
 }

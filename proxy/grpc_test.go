@@ -37,7 +37,10 @@ type callEnded struct {
 	deadline bool  // the context had a deadline
 }
 
-type grpcServer struct{ ended chan callEnded }
+type grpcServer struct {
+	waiting chan struct{} // receives a value when a "wait" call begins
+	ended   chan callEnded
+}
 
 // The unary method handles a unary gRPC call by returning the message in upper case. For the
 // message "fail" it returns an error, and for "wait" it blocks until the client gives up.
@@ -49,6 +52,10 @@ func (s *grpcServer) unary(ctx context.Context, message string) (string, error) 
 	case "fail":
 		return "", status.Error(codes.FailedPrecondition, "not today: ünïcode, 100%")
 	case "wait":
+		select {
+		case s.waiting <- struct{}{}:
+		default:
+		}
 		<-ctx.Done()
 		_, deadline := ctx.Deadline()
 		s.ended <- callEnded{ctx.Err(), deadline}
@@ -107,7 +114,7 @@ func startGRPC(t *testing.T) (*grpcServer, *url.URL) {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
 	gs := grpc.NewServer(grpc.ForceServerCodec(plainBytes{}))
-	s := &grpcServer{ended: make(chan callEnded, 10)}
+	s := &grpcServer{waiting: make(chan struct{}, 1), ended: make(chan callEnded, 10)}
 	gs.RegisterService(&grpcService, s)
 	go func() { _ = gs.Serve(ln) }()
 	t.Cleanup(gs.Stop)
@@ -225,15 +232,7 @@ func testGRPCStreamError(t *testing.T, c *grpc.ClientConn) {
 
 // testGRPCEnds checks that deadlines and cancellations reach the server.
 func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("got %v, want DeadlineExceeded", err)
-	}
-	if e := serverHears(t, server); !e.deadline || e.err == nil {
-		t.Errorf("the server saw %+v", e)
-	}
-	ctx, cancel = context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
 	st := openStream(ctx, t, c)
 	exchangeMessages(t, st, "a")
 	cancel()
@@ -241,11 +240,28 @@ func testGRPCEnds(t *testing.T, c *grpc.ClientConn, server *grpcServer) {
 		t.Errorf("the server saw %+v", e)
 	}
 	ctx, cancel = context.WithCancel(t.Context())
-	time.AfterFunc(100*time.Millisecond, cancel)
+	go func() {
+		select {
+		case <-server.waiting:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.Canceled {
 		t.Errorf("got %v, want Canceled", err)
 	}
 	if e := serverHears(t, server); e.deadline || !errors.Is(e.err, context.Canceled) {
+		t.Errorf("the server saw %+v", e)
+	}
+	// On a busy machine, a short deadline can pass before the call reaches the server.
+	for timeout := 200 * time.Millisecond; len(server.waiting) == 0 && timeout < 10*time.Second; timeout *= 3 {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		if _, err := callUnary(ctx, c, "wait"); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("got %v, want DeadlineExceeded", err)
+		}
+		cancel()
+	}
+	if e := serverHears(t, server); !e.deadline || e.err == nil {
 		t.Errorf("the server saw %+v", e)
 	}
 }

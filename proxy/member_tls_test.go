@@ -66,7 +66,11 @@ func frontOf(t *testing.T, url string, reach Reach) (addr string, live *node.Liv
 	if err != nil {
 		t.Fatal(err)
 	}
-	h = New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{Routes: routes, Connect: 10 * time.Second, Physicals: map[string]Reach{"web": reach}})
+	// The clock stands still, so that a slow handshake does not make the pool probe the server. It
+	// is ahead of the real one, so that deadlines do not pass.
+	now := time.Now().Add(time.Minute)
+	cfg := Config{Snapshot: func() *node.Snapshot { return snap }, Now: func() time.Time { return now }}
+	h = New(cfg, &Site{Routes: routes, Connect: 10 * time.Second, Physicals: map[string]Reach{"web": reach}})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -124,7 +124,9 @@ func (a *labAgent) finds(t *testing.T, kinds ...string) error {
 	t.Helper()
 	var got []string
 	for _, f := range a.view(t).Findings {
-		got = append(got, f.Kind)
+		if f.Kind != "paused" { // a busy machine can pause any agent
+			got = append(got, f.Kind)
+		}
 	}
 	if !slices.Equal(got, kinds) {
 		return fmt.Errorf("%s finds %q, want %q", a.Name, got, kinds)

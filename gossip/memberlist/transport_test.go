@@ -409,6 +409,8 @@ func TestTransportReplacement(t *testing.T) {
 		}
 		before := net.start(3, net.seed(1), everywhere(3, nil))
 		eventually(t, "the peer sends to the first address", sends(3))
+		// The replacement has no seeds, so it can only join the members that it inherits.
+		eventually(t, "the first transport knows a member", func() bool { return len(before.destinations()) > 0 })
 		after := net.start(4, nil, everywhere(4, before.Transport))
 		eventually(t, "the peer sends to the second address", sends(4))
 		if err := before.Close(); err != nil {
