@@ -197,6 +197,9 @@ func (c *cluster) run(ctx context.Context) error {
 		})
 	}
 	c.printIntro()
+	for i, t := range c.servers { // at once, because expect_update already applies
+		wg.Go(func() { c.pushStats(runCtx, t, c.athenaURL(i)) })
+	}
 	c.waitForDiscovery(runCtx)
 	loading, stopLoad := context.WithCancel(runCtx)
 	var loads sync.WaitGroup
@@ -205,9 +208,6 @@ func (c *cluster) run(ctx context.Context) error {
 	}
 	wg.Go(func() { c.simulateCrashes(runCtx) })
 	wg.Go(func() { c.runBackgroundJobs(runCtx) })
-	for i, t := range c.servers {
-		wg.Go(func() { c.pushStats(runCtx, t, c.athenaURL(i)) })
-	}
 	c.printProgress(runCtx)
 	// Stop the load first, or the agents would wait for its requests.
 	stopLoad()

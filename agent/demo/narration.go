@@ -66,8 +66,9 @@ func (c *cluster) waitForDiscovery(ctx context.Context) {
 	defer tick.Stop()
 	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
 		if !slices.ContainsFunc(c.agents, func(a *agent.Agent) bool {
-			f := a.Snapshot().Farm("web")
-			return f == nil || len(f.Candidates) != len(demoNodes)
+			web, reports := a.Snapshot().Farm("web"), a.Snapshot().Farm(reportsFarm)
+			return web == nil || len(web.Candidates) != len(demoNodes) ||
+				reports == nil || len(reports.Candidates) != len(c.servers)
 		}) {
 			return
 		}
