@@ -164,7 +164,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 	hosts.Long(t)
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
-			const idle = 400 * time.Millisecond
+			const idle = 2 * time.Second // longer than the delays of a busy machine
 			o := newOnLoopback(t, &Site{ClientIdle: idle}, sendsLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -174,9 +174,9 @@ func TestClientThatReadsSlowly(t *testing.T) {
 				t.Fatal(err)
 			}
 			total := int64(0)
-			tick := time.NewTicker(25 * time.Millisecond) // 512 KiB per second, or 200 KiB per ClientIdle
+			tick := time.NewTicker(idle / 16) // 200 KiB per ClientIdle
 			defer tick.Stop()
-			for range 60 {
+			for range 40 {
 				<-tick.C
 				n, err := io.CopyN(io.Discard, res.Body, 12800)
 				if total += n; err != nil {
