@@ -3,10 +3,12 @@ package memberlist
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -358,8 +360,13 @@ func TestNetworkPartition(t *testing.T) {
 		n.SetAccept(append(left, right...))
 		n.wakeJoinLoop()
 	}
-	waitForMesh(t, nodes...)
-	checkDelivery(t, nodes...)
+	// Stale reports of a node's death can remove it again for a moment, so repeat as beats do.
+	for _, from := range nodes {
+		eventually(t, fmt.Sprintf("all nodes receive from %v", from), func() bool {
+			return from.Send([]byte("healed")) == nil &&
+				!slices.ContainsFunc(nodes, func(n *node) bool { return n != from && !n.hasHeard("healed", from) })
+		})
+	}
 }
 
 func TestTransportReplacement(t *testing.T) {
