@@ -44,6 +44,9 @@ func NewOn(t testing.TB, subnet netip.Prefix, hosts int) *Lab {
 	}
 	Need(t, "root", "ip", "nft")
 	Lock(t)
+	// The first call registers the removal of all the test's directories. That must follow the
+	// lab's cleanup, which kills processes that may still write there, such as an upgraded agent.
+	t.TempDir()
 	var random [3]byte
 	_, _ = rand.Read(random[:])
 	l := &Lab{
