@@ -33,6 +33,20 @@ func clientFrom(t *testing.T, source string, http2 bool) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
+// limitReceiveBuffer keeps the kernel from growing the receive buffers of a client from
+// [clientFrom]. A large buffer reopens its window so rarely that a slow reader looks stalled.
+func limitReceiveBuffer(client *http.Client) {
+	tr := client.Transport.(*http.Transport)
+	dial := tr.DialContext
+	tr.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return c, c.(*net.TCPConn).SetReadBuffer(128 << 10)
+	}
+}
+
 // unicastGossip returns the [gossip] settings with which the given hosts exchange beats by unicast.
 // They are meant to be appended to the result of [hopping].
 func unicastGossip(hosts ...*installed) string {
@@ -156,6 +170,7 @@ func TestFairShareOfMemberConnections(t *testing.T) {
 		all.Go(func() { // they mostly wait
 			t.Run(s.name, func(t *testing.T) {
 				url, hog, visitor := s.entry.url+s.path, clientFrom(t, "127.0.0.1", s.http2), clientFrom(t, "127.0.0.2", false)
+				limitReceiveBuffer(hog)
 				visit := func() error { _, err := bodyOK(visitor.Get(url + "page")); return err }
 				lab.Eventually(t, 30*time.Second, visit)
 				for range conns {
