@@ -48,7 +48,7 @@ type chaosResult struct {
 	id      string
 	status  int    // 0 if no response headers arrived
 	err     error  // the failure; with a status, the body was cut off
-	wrong   string // a violation: a mix-up, or a truncation that looks complete
+	wrong   string // set if the response is another request's, or is truncated but looks complete
 	said    string // the load balancer's own response, if any
 }
 

@@ -310,7 +310,7 @@ func TestHTTP3RestartAndShutdown(t *testing.T) {
 	h.must(err)
 	stop(syscall.SIGKILL)
 	stop = h.start("")
-	_, _ = bodyOK(c.Get(h.tlsURL)) // its packets provoke the reset
+	_, _ = bodyOK(c.Get(h.tlsURL)) // the new process resets the old connection when it gets packets
 	if _, err := bodyOK(res, nil); err == nil || !strings.Contains(err.Error(), "stateless reset") {
 		t.Errorf("a download from the killed process ended with %v", err)
 	}

@@ -38,7 +38,7 @@ func TestSpeedUsesThreadCPUTime(t *testing.T) {
 	busy := Speed(50 * time.Millisecond)
 	done.Store(true)
 	wg.Wait()
-	if busy < alone/3 { // hyperthreads share a core
+	if busy < alone/3 { // the bound is loose because busy hyperthreads slow each other down
 		t.Errorf("got speed %.1f on a busy host and %.1f on an idle one, want at least a third", busy, alone)
 	}
 }

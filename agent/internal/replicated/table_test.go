@@ -274,7 +274,7 @@ func TestBurstIsBounded(t *testing.T) {
 		cfg.Save = func(text string) { written.Add(int64(len(text))); saved.Store(&text) }
 		table := New(cfg)
 		go table.Run(t.Context(), nil)
-		for i := range 10_000 { // in 10 s
+		for i := range 10_000 { // one entry per millisecond, for 10 s
 			if _, err := table.Set(fmt.Sprint(i), "too many logins", "root@www1", time.Hour); err != nil {
 				t.Fatal(err)
 			}
