@@ -120,7 +120,7 @@ func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	gossip := func(listen, peer string) string {
-		return fmt.Sprintf("[gossip]\naccept = ['127.0.0.0/8']\ninterval = '100ms'\nlisten = %q\npeers = [%q]\n", listen, peer)
+		return fmt.Sprintf("[gossip]\naccept = ['127.0.0.0/8']\ninterval = '400ms'\nlisten = %q\npeers = [%q]\n", listen, peer)
 	}
 	web, memberAddr := origin(t, "web"), freePort(t)
 	member := start(t, "{head}\n"+serveWeb(web.URL)+gossip(memberAddr, "localhost:"+portIn(memberAddr)), Options{})

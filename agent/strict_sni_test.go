@@ -23,7 +23,7 @@ func TestAgentsReachListenerWithStrictSNI(t *testing.T) {
 				fmt.Fprint(w, "member")
 			}))
 			t.Cleanup(origin.Close)
-			const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '100ms'\n"
+			const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '300ms'\n"
 			a, b := freePort(t), freePort(t)
 			run := func(name, address, rest string) *fixture {
 				f := prepare(t, "")

@@ -15,7 +15,7 @@ import (
 func TestDrainWaitsForOldProcesses(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	text := hopping(t, "100ms") + onLoopback(t)
+	text := hopping(t, "400ms") + onLoopback(t)
 	front, member := install(t, "www1", text), install(t, "www2", text)
 	hosts := []*installed{front, member}
 	for _, h := range hosts {
@@ -31,7 +31,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 	}
 	for _, h := range hosts {
 		h.until("drain --wait reports the request", func() bool {
-			code, out := h.command("drain", "--wait", "--timeout", "500ms")
+			code, out := h.command("drain", "--wait", "--timeout", "2s")
 			if code == exitOK {
 				t.Fatalf("%s did not wait: %s", h.name, out)
 			}
