@@ -22,7 +22,7 @@ func TestKeyListsMatchTheRuleKindsOfTheProxy(t *testing.T) {
 		if setting != "to" { // it names a farm
 			all = append(all, setting)
 		}
-		if row[2] == "true" && setting != "answer" { // answer restricts access only with a status such as 403
+		if row[2] == "true" && setting != "answer" { // answer restricts only with 403 and the like
 			access = append(access, setting)
 		}
 		if strings.Contains(row[3], "r.responses.") {
