@@ -130,7 +130,9 @@ func writeFeatureFiles(h *installed, generation int) {
 		"error.html": strings.Repeat("<p>Sorry.</p>\n", 5000),
 		"users":      "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n", // the password is "secret"
 	} {
-		h.must(os.WriteFile(filepath.Join(h.dir, name), []byte(text), 0o600))
+		path := filepath.Join(h.dir, name) // renamed, because a running agent rereads it at any time
+		h.must(os.WriteFile(path+".new", []byte(text), 0o600))
+		h.must(os.Rename(path+".new", path))
 	}
 }
 
