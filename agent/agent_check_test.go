@@ -56,6 +56,18 @@ func (f *fixture) hears(addr, want string) {
 	})
 }
 
+// waitForWeight waits until an agent check reports the server as up. It accepts any weight, because
+// the weight changes ten seconds after the first check.
+func (f *fixture) waitForWeight(addr string) {
+	f.t.Helper()
+	f.eventually(func() error {
+		if got, err := line(addr); err != nil || !strings.Contains(got, "% up") {
+			return fmt.Errorf("HAProxy got %q, %v; want a weight", got, err)
+		}
+		return nil
+	})
+}
+
 func TestAgentCheck(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -120,18 +132,18 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 			return nil
 		})
 	}
-	f.hears(first, "100% up")
+	f.waitForWeight(first)
 	if err := reload(fmt.Sprintf(checked, o.URL, second, "127.0.0.1")); err != nil {
 		t.Fatal(err)
 	}
-	f.hears(second, "100% up")
+	f.waitForWeight(second)
 	silent(first)
 
 	_, port, _ := net.SplitHostPort(second)
 	if err := reload(fmt.Sprintf(checked, o.URL, ":"+port, "127.0.0.1")); err != nil {
 		t.Fatalf("reload from one address to all addresses: %v", err)
 	}
-	f.hears(second, "100% up")
+	f.waitForWeight(second)
 
 	// A reload fails if the new port is in use. The agent must then keep its old listener, even if
 	// it had to close that listener for the attempt.
@@ -140,7 +152,7 @@ func TestAgentCheckAcrossReloads(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "agent_check: listen") || !strings.Contains(err.Error(), "the port is in use") {
 		t.Errorf("reload onto a port in use: got %v, want a listen error", err)
 	}
-	f.hears(second, "100% up")
+	f.waitForWeight(second)
 
 	if err := reload(fmt.Sprintf(checked, o.URL, ":"+port, "10.58.4.9")); err != nil {
 		t.Fatal(err)

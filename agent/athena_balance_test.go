@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"backhand/status/athena"
 )
@@ -105,6 +106,7 @@ func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 	t.Parallel()
 	f := startAsked(t, physes("jobs", "", "app01"))
 	e, live := f.Agent.athenaAPI, f.Snapshot().Farm("jobs").Members[0].Live
+	live.Answered(time.Minute) // so that the assignments do not expire before they are counted
 	f.query(3, "jobs")
 	if n := live.Outstanding(); n != 3 {
 		t.Errorf("%d assignments are outstanding, want 3", n)
@@ -117,6 +119,12 @@ func TestAthenaDoneEndsAnAssignment(t *testing.T) {
 			t.Errorf("%d assignments are outstanding, want %d", n, want)
 		}
 	}
+}
+
+func TestAthenaAssignmentsExpire(t *testing.T) {
+	t.Parallel()
+	f := startAsked(t, physes("jobs", "", "app01"))
+	live := f.Snapshot().Farm("jobs").Members[0].Live
 	f.query(2, "jobs")
 	f.eventually(func() error { // no client reports that it is done
 		if n := live.Outstanding(); n != 0 {

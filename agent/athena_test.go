@@ -190,9 +190,11 @@ member = [
 
 func TestAthena10InAndOutFollowUpdatesAndNothingElseDoes(t *testing.T) {
 	t.Parallel()
-	a := startAsked(t, physes("jobs", "expect_update = \"1s\"", "app01", "app02"))
+	// Servers are "in" for one expect_update after the start. Shorten it only after checking that.
+	a := startAsked(t, physes("jobs", `expect_update = "1h"`, "app01", "app02"))
 	all := phys(standing)
 	a.says(all, "app01 on up in\napp02 on up in\n")
+	a.rewrite(physes("jobs", `expect_update = "1s"`, "app01", "app02"))
 	a.good("/athena/update/phys?h=app02,o=off,u=down") // this is not a statistics update
 	a.says(all, "app01 on up out\napp02 off down out\n")
 	// Repeat the updates, because balance queries use a snapshot that reflects them only after a

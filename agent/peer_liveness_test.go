@@ -171,9 +171,12 @@ func TestProbePeersStopsOnCancel(t *testing.T) {
 	a.config.Store(cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	began := time.Now()
-	a.probePeers(ctx, suspectsOf(1, 2, 3))
-	if took := time.Since(began); took > time.Second/2 {
-		t.Errorf("stopping took %v, want at most 500ms", took)
+	id, open := node.ID{15: 1}, listenOn(t, "tcp", "127.0.0.1:0").Addr().String()
+	nodes := []*node.Node{{ID: id}}
+	suspects := map[node.ID]netip.AddrPort{id: netip.MustParseAddrPort(open)}
+	a.liveness.markReachable(nodes, suspects)
+	a.probePeers(ctx, suspects)
+	if a.liveness.markReachable(nodes, suspects)[0].Kept {
+		t.Error("the probe connected although its context was canceled")
 	}
 }
