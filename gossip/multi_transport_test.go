@@ -295,12 +295,13 @@ func TestSeveralTransportsAtOnce(t *testing.T) {
 		if last < 20 {
 			return fmt.Errorf("received %d beats, want at least 20", last)
 		}
+		replays := all[0].Counters().Dropped[gossip.DropReplay]
+		if replays < 2*(last-2) || replays > 2*(last+2) {
+			return fmt.Errorf("got %d replays for %d beats, want two per beat", replays, last)
+		}
 		return nil
 	})
 	c := all[0].Counters()
-	if replays := c.Dropped[gossip.DropReplay]; replays < 2*(last-2) || replays > 2*(last+2) {
-		t.Errorf("got %d replays for %d beats over three transports, want two per beat", replays, last)
-	}
 	for _, r := range []gossip.Reason{gossip.DropCIDR, gossip.DropMagic, gossip.DropMalformed, gossip.DropFull} {
 		if c.Dropped[r] != 0 {
 			t.Errorf("%d datagrams were dropped: %v", c.Dropped[r], r)

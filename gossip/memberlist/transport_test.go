@@ -272,8 +272,8 @@ func TestAddressOutsideAccept(t *testing.T) {
 		t.Errorf("got fanout %d, and %d for the rejected node; want 1 and 0", a.Fanout(), c.Fanout())
 	}
 	all := []netip.Prefix{netip.PrefixFrom(net.addr(0), 24)}
+	b.SetAccept(all) // first, because c may join through a at any moment
 	a.SetAccept(all)
-	b.SetAccept(all)
 	c.wakeJoinLoop()
 	waitForMesh(t, a, b, c)
 	checkDelivery(t, a, b, c)
