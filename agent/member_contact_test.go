@@ -19,7 +19,8 @@ path = "/"
 farm = "web"
 `, addr))
 	for _, m := range a.snapshot.Load().Farm("web").Members {
-		m.Live.SetContact(node.ContactUnverified) // in case the agent has already probed it
+		// The agent may have probed the member already.
+		m.Live.SetContact(node.ContactUnverified)
 		if err := a.verifyMember(t.Context(), m); err != nil { // it may need a server name
 			t.Errorf("probing the unverified %s: %v", m.Name, err)
 		}
