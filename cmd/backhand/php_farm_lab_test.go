@@ -87,20 +87,29 @@ func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	}
 
 	const share = 20
-	served := map[string]int{}
-	for range share * len(hosts) {
-		name, err := bodyOK(client.Get(c.url(phpPagePaths[0])))
-		if err != nil {
-			t.Fatal(err)
+	runLoop := func(minServed int) error {
+		served := map[string]int{}
+		for range share * len(hosts) {
+			name, err := bodyOK(client.Get(c.url(phpPagePaths[0])))
+			if err != nil {
+				t.Fatal(err)
+			}
+			served[name]++
 		}
-		served[name]++
-	}
-	t.Logf("a sequential loop reached %v", served)
-	for _, h := range hosts {
-		if n := served[h.Name]; n < share/2 || n > share*3/2 {
-			t.Errorf("%s served %d requests of the loop, want about %d", h.Name, n, share)
+		t.Logf("a sequential loop reached %v", served)
+		for _, h := range hosts {
+			if n := served[h.Name]; n < minServed {
+				return fmt.Errorf("%s served %d requests of the loop, want at least %d", h.Name, n, minServed)
+			}
 		}
+		return nil
 	}
+	if err := runLoop(1); err != nil {
+		t.Error(err)
+	}
+	// The first loop may be uneven: for a second or two, the load balancer trusts the load that the
+	// members reported during the last page.
+	lab.Eventually(t, 30*time.Second, func() error { return runLoop(share * 9 / 10) })
 }
 
 // readExampleFrom returns one of the README's configuration files, starting at the given table.
