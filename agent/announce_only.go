@@ -1,9 +1,6 @@
 package agent
 
 import (
-	"os"
-
-	"backhand/agent/internal/tcptable"
 	"backhand/gossip/node"
 )
 
@@ -13,7 +10,7 @@ func (a *Agent) countWebServerConnections(s *Standing) {
 	if !a.opt.Announce || s.State != node.Draining.String() {
 		return
 	}
-	n, err := tcptable.CountClients(os.DirFS("/proc"), a.config.Load().Node.Address)
+	n, err := a.network.CountClients(a.config.Load().Node.Address)
 	if err != nil {
 		a.log.Warn("cannot count the web server's connections", "error", err)
 		return

@@ -89,7 +89,8 @@ var arrows = map[string]string{
 	"agent/internal/channel":   "gossip/node",
 	"agent/internal/acme":      "agent/internal/channel agent/internal/component agent/internal/dns01 gossip/node status",
 	"agent/internal/dns01":     "agent/internal/component",
-	"agent/internal/dnscache":  "agent/internal/component",
+	"agent/internal/dnscache":  "agent/internal/component agent/internal/hostnet",
+	"agent/internal/hostnet":   "agent/internal/tcptable gossip",
 	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
 	"agent/internal/replica":   "gossip/node",
 	"agent/internal/rollout":   "",
@@ -107,7 +108,7 @@ var arrows = map[string]string{
 	"agent/internal/component": "agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
 	"agent/internal/tracing":   "agent/config agent/internal/component proxy status",
-	"agent/internal/listeners": "agent/config agent/internal/upgrade agent/internal/component proxy status",
+	"agent/internal/listeners": "agent/config agent/internal/hostnet agent/internal/upgrade agent/internal/component proxy status",
 	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/replica candidacy gossip/node status/athena",
 	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
 	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
@@ -117,7 +118,7 @@ var arrows = map[string]string{
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
 	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/tcptable agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
+		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
 		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
 		"agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
 	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
@@ -153,6 +154,7 @@ var testArrows = map[string]string{
 	"gossip/gossiptest/lab":                  "",
 	"candidacy/candidacytest":                "candidacy gossip/node",
 	"agent/internal/dns01/dnstest":           "",
+	"agent/internal/hostnet/hostnettest":     "agent/internal/hostnet gossip",
 	"agent/internal/certtest":                "",
 	"agent/internal/component/componenttest": "agent/config agent/internal/certtest agent/internal/component",
 	"agent/agenttest":                        "gossip/gossiptest/lab",

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -91,10 +92,17 @@ func (a *Agent) newChannel() *channel.Channel {
 
 // dialAgent connects to another agent with the same source address and TLS settings as a hop.
 func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) {
-	plain := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
-	if !to.TLS {
-		return plain.DialContext(ctx, "tcp", to.Addr.String())
+	d := &net.Dialer{LocalAddr: &net.TCPAddr{IP: a.hopSourceAddr().AsSlice()}}
+	conn, err := a.network.Dial(ctx, d, "tcp", to.Addr.String())
+	if err != nil || !to.TLS {
+		return conn, err
 	}
-	secure := tls.Dialer{NetDialer: plain, Config: newClientTLS(a.config.Load().Node.Identity)}
-	return secure.DialContext(ctx, "tcp", to.Addr.String())
+	cfg := cmp.Or(newClientTLS(a.config.Load().Node.Identity), new(tls.Config))
+	cfg.ServerName = cmp.Or(cfg.ServerName, to.Addr.Addr().String())
+	secure := tls.Client(conn, cfg)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return secure, nil
 }

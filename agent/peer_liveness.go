@@ -118,7 +118,7 @@ func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort
 	for id, addr := range nodes {
 		slots <- struct{}{}
 		wg.Go(func() {
-			accepted := acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
+			accepted := a.acceptsConnection(ctx, cfg.Node.Address.Addr(), addr, timeout)
 			<-slots
 			if a.liveness.recordProbe(id, accepted) {
 				a.requestSnapshot()
@@ -130,14 +130,14 @@ func (a *Agent) probePeers(ctx context.Context, nodes map[node.ID]netip.AddrPort
 
 // acceptsConnection reports whether addr accepts a TCP connection from the hop source address. It
 // tries twice, because TCP retransmits a lost SYN only after a second.
-func acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
+func (a *Agent) acceptsConnection(ctx context.Context, from netip.Addr, addr netip.AddrPort, timeout time.Duration) bool {
 	d := net.Dialer{Timeout: timeout / 2, KeepAlive: -1}
 	if from.IsValid() && from.Is4() == addr.Addr().Is4() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	}
-	conn, err := d.DialContext(ctx, "tcp", addr.String())
+	conn, err := a.network.Dial(ctx, &d, "tcp", addr.String())
 	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
-		conn, err = d.DialContext(ctx, "tcp", addr.String())
+		conn, err = a.network.Dial(ctx, &d, "tcp", addr.String())
 	}
 	if err != nil {
 		return false

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/hostnet"
 	"backhand/gossip/node"
 )
 
@@ -122,7 +123,7 @@ func TestProbePeers(t *testing.T) {
 	defer ln.Close()
 	here := netip.MustParseAddrPort(ln.Addr().String())
 	closed := netip.MustParseAddrPort(freePort(t))
-	a := &Agent{liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
+	a := &Agent{network: hostnet.System, liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
 	cfg := &config.Config{}
 	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
 	a.config.Store(cfg)
@@ -165,7 +166,7 @@ func TestProbePeers(t *testing.T) {
 }
 
 func TestProbePeersStopsOnCancel(t *testing.T) {
-	a := &Agent{liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
+	a := &Agent{network: hostnet.System, liveness: newLivenessTracker(), mergeWanted: make(chan struct{}, 1)}
 	cfg := &config.Config{}
 	cfg.Node.Address = netip.MustParseAddrPort("127.0.0.1:80")
 	a.config.Store(cfg)

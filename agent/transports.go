@@ -12,6 +12,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/memberlist"
@@ -21,6 +22,7 @@ import (
 // transportManager is the component that runs gossip over the configured transports.
 type transportManager struct {
 	component.Base
+	network  hostnet.Network
 	gossip   *gossip.Gossiper
 	config   func() *config.Config
 	log      *slog.Logger
@@ -118,15 +120,12 @@ func (ts *transportManager) configuredTransports(cfg *config.Config) []transport
 	for _, d := range g.Send {
 		sockCfg := gossip.SocketConfig{Destination: d, Interface: g.Interface, Source: g.Source}
 		all = append(all, transportSpec{key: sockCfg, name: fmt.Sprintf("gossip.send %v", d), open: func() (gossip.Transport, error) {
-			return gossip.Watch(gossip.WatchConfig{
-				Open: func() (gossip.Transport, error) { return gossip.Open(d, sockCfg) },
-				Way:  sockCfg.Way,
-			})
+			return ts.network.OpenGroup(sockCfg)
 		}})
 	}
 	if len(g.Peers) > 0 {
 		all = append(all, transportSpec{key: peersKey{g.Listen}, name: "gossip.peers", open: func() (gossip.Transport, error) {
-			return gossip.ListenUnicast(gossip.UnicastConfig{Listen: g.Listen, Peers: g.Peers, Log: ts.log})
+			return ts.network.OpenUnicast(gossip.UnicastConfig{Listen: g.Listen, Peers: g.Peers, Log: ts.log})
 		}})
 	}
 	if g.Memberlist != nil {

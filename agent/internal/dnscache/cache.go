@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/hostnet"
 )
 
 // Resolver looks up host names like [*net.Resolver]. It reports a nonexistent name as a
@@ -50,6 +51,9 @@ const (
 
 // Cache maps host names to addresses. It is safe for concurrent use.
 type Cache struct {
+	// Network opens the connections of WrapDialer. It may be replaced before the first use.
+	Network hostnet.Network
+
 	resolver   Resolver
 	searchList func(ctx context.Context, name string) []string // the names to query, in order
 	log        *slog.Logger
@@ -97,6 +101,7 @@ type addrState struct {
 // New returns a Cache that uses r, or the system's resolver and search domains if r is nil.
 func New(r Resolver, log *slog.Logger) *Cache {
 	c := &Cache{resolver: r, log: log, entries: map[string]*entry{}, changed: make(chan struct{}, 1)}
+	c.Network = hostnet.System
 	c.searchList = func(_ context.Context, name string) []string { return []string{name} }
 	if r == nil {
 		c.resolver, c.searchList = systemResolver{}, systemSearchList

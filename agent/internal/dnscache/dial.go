@@ -181,8 +181,10 @@ func (c *Cache) WrapDialer(d *net.Dialer) NetDial {
 			ctx = limited
 		}
 		if network == "unix" {
-			return d.DialContext(ctx, network, addr)
+			return c.Network.Dial(ctx, d, network, addr)
 		}
-		return c.Dial(ctx, addr, func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, network, addr) })
+		return c.Dial(ctx, addr, func(ctx context.Context, addr string) (net.Conn, error) {
+			return c.Network.Dial(ctx, d, network, addr)
+		})
 	}
 }

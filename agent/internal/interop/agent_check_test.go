@@ -12,6 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/hostnet"
 	"backhand/agent/internal/listeners"
 	"backhand/gossip/node"
 )
@@ -146,7 +147,7 @@ func idleCheck() *AgentCheck {
 	return NewAgentCheck(&Agent{
 		Config: func() *config.Config { return cfg }, State: func() node.State { return node.Up },
 		Origin: func(string) *Origin { return nil }, Log: componenttest.DiscardLogger,
-	}, &listeners.Ports{Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
+	}, &listeners.Ports{Network: hostnet.System, Log: componenttest.DiscardLogger, Problems: new(component.Problems)}, MarkerStore{})
 }
 
 // ask serves one agent check on an in-memory connection, and returns how long that took. The

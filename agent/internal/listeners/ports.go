@@ -16,6 +16,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/hostnet"
 )
 
 // Port is a configured listening socket. All components get their sockets from [Ports], so that a
@@ -51,6 +52,7 @@ const FindingKind = "listen"
 // Ports is the component that opens the listening sockets for all others.
 type Ports struct {
 	component.Base
+	Network   hostnet.Network
 	Log       *slog.Logger
 	Problems  *component.Problems
 	Announce  bool           // announce-only: skip the [[listen]] ports
@@ -184,9 +186,9 @@ func (ps *Ports) openPort(p *Port, inherited map[string]net.Listener, o *portCha
 		p.sock, p.inherited = newPausableListener(ln), true
 		return nil
 	}
-	ln, err := listen(p.conf)
+	ln, err := ps.listen(p.conf)
 	if errors.Is(err, syscall.EADDRINUSE) && ps.pauseConflicting(p, o) {
-		ln, err = listen(p.conf)
+		ln, err = ps.listen(p.conf)
 	}
 	if err == nil {
 		p.sock = newPausableListener(ln)
@@ -218,11 +220,11 @@ func samePort(a, b config.Listen) bool {
 	return errX == nil && errY == nil && x == y
 }
 
-func listen(l config.Listen) (net.Listener, error) {
+func (ps *Ports) listen(l config.Listen) (net.Listener, error) {
 	if path, isUnix := l.UnixPath(); isUnix {
 		return listenUnix(path, l.Mode)
 	}
-	return listenTCP(l.Address)
+	return listenTCP(ps.Network, l.Address)
 }
 
 // rollBack closes the newly opened ports and reopens the paused ones.
@@ -231,7 +233,7 @@ func (ps *Ports) rollBack(o *portChange) {
 		_ = p.sock.Close()
 	}
 	for _, p := range o.paused {
-		ln, err := listen(p.conf)
+		ln, err := ps.listen(p.conf)
 		if err == nil {
 			err = p.sock.resume(ln)
 		}
@@ -273,7 +275,7 @@ func (ps *Ports) openPending() {
 			ps.Problems.Resolve(FindingKind, key)
 			continue
 		}
-		ln, err := listen(p.conf)
+		ln, err := ps.listen(p.conf)
 		if err == nil {
 			err = p.sock.replaceUnlinked(ln)
 		}

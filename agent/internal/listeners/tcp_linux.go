@@ -1,21 +1,22 @@
 package listeners
 
 import (
-	"context"
 	"errors"
 	"net"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"backhand/agent/internal/hostnet"
 )
 
 // listenTCP opens a listener with package net's default TCP keep-alive settings. On Linux, accepted
 // connections inherit them, which saves four system calls each.
-func listenTCP(addr string) (net.Listener, error) {
+func listenTCP(network hostnet.Network, addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
 		return control(c, enableKeepAlive)
 	}}
-	return lc.Listen(context.Background(), "tcp", addr)
+	return network.Listen(&lc, "tcp", addr)
 }
 
 func enableKeepAlive(fd int) error {

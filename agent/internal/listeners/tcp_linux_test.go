@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"backhand/agent/internal/hostnet"
 )
 
 func TestConnectionsInheritKeepAlive(t *testing.T) {
-	ln, err := listenTCP("127.0.0.1:0")
+	ln, err := listenTCP(hostnet.System, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
