@@ -54,6 +54,7 @@ func splitClassPath(path string) (dir, ext string) {
 // lost, which does no harm.
 type classHistory struct {
 	health    outlierDetector
+	failures  failureScore
 	quick     outlierTest
 	quickTime atomic.Int64           // a response below this duration is implausibly quick
 	badRun    atomic.Int64           // bad results since the last success
@@ -97,13 +98,13 @@ type Sample struct {
 }
 
 // Record adds a finished request to the member's history. The time and a bad result of a pinned
-// request may be particular to its client, and do not count.
+// request may be particular to its client, and do not count in balancing.
 func (l *Live) Record(now time.Time, s Sample) {
 	l.health.add(s.Result, s.Pinned)
 	if n := l.failed.Load(); (s.Result == Completed || s.Result == Rejected) && l.failedAtLastSuccess.Load() != n {
 		l.failedAtLastSuccess.Store(n)
 	}
-	if s.Result == GaveUp || s.Result != Completed && s.Pinned {
+	if s.Result == GaveUp {
 		return
 	}
 	if l.classes.Load() == nil {
@@ -111,6 +112,12 @@ func (l *Live) Record(now time.Time, s Sample) {
 	}
 	all := l.classes.Load()
 	h, pages := &all[s.Class], &all[allPages]
+	if h.failures.add(now, s.Result, 1); s.Class < pageClasses {
+		pages.failures.add(now, s.Result, maxFailurePoints)
+	}
+	if s.Result != Completed && s.Pinned {
+		return
+	}
 	h.add(now, &s, true)
 	if s.Class < pageClasses { // a class that keeps failing counts once
 		pages.add(now, &s, h.badRun.Load() <= 1)
