@@ -85,7 +85,7 @@ func (d *deployer) attach(q deployAttachment) error {
 	case h.IsActive() && d.commands > 0 && h.Error == "":
 		return fmt.Errorf("%s is already deploying on this host", h.Request.User)
 	case h.IsActive() || d.commands > 0: // its command has yet to read the result
-		return fmt.Errorf("%w: %s", errDeploymentEnding, cmp.Or(h.Reason, h.Step.String()))
+		return fmt.Errorf("%w: %s", errDeploymentEnding, cmp.Or(h.Delay.String(), h.Step.String()))
 	default:
 		if err := d.validateRequest(q.Request); err != nil {
 			return err
@@ -161,7 +161,7 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 		d.commitStep()
 	}
 	return deployProgress{
-		Step: h.Step, Reason: h.Reason, Error: h.Error, Legacy: d.legacy,
+		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: d.legacy,
 		Drained: d.agent.State() == node.Draining,
 	}, nil
 }

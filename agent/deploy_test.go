@@ -73,8 +73,13 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 func TestDeployWaitsForRequestsAndKeepsAManualDrain(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}), make(chan struct{})
-	f := startSoleMember(t, func(http.ResponseWriter, *http.Request) { close(arrived); <-release })
-	go func() { _, _, _ = get(f.url) }()
+	f := startSoleMember(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/download" {
+			close(arrived)
+			<-release
+		}
+	})
+	go func() { _, _, _ = get(f.url + "/download") }()
 	<-arrived
 	if err := f.Drain(); err != nil {
 		t.Error(err)
@@ -102,9 +107,10 @@ func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Taken: now, Nodes: nodes, Live: node.NewLiveSet()})
 	live := s.Farm("web").Members[0].Live
 	live.Start()
-	during, _ := acknowledgeTokens(s, nodes, now)
+	judge := func(_ *node.Node, b rollout.Beat) rollout.Report { return rollout.Report{Token: b.Token} }
+	during := replyToTokens(s, nodes, judge, now)[0]
 	live.End()
-	if after, _ := acknowledgeTokens(s, nodes, now); during != nil || !slices.Equal(after, []uint64{7}) {
+	if after := replyToTokens(s, nodes, judge, now)[0]; during.Acked || !after.Acked || after.Token != 7 {
 		t.Errorf("acknowledged %v during the request and %v after it", during, after)
 	}
 }

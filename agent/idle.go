@@ -1,19 +1,59 @@
 package agent
 
 import (
+	"fmt"
+	"sync"
+	"time"
+
 	"backhand/gossip/node"
 )
 
-// countWebServerConnections completes the status of this node if it only announces and is draining.
-// Its agent sees no requests, so the web server's open connections are the only sign of them.
-func (a *Agent) countWebServerConnections(s *Standing) {
-	if !a.opt.Announce || s.State != node.Draining.String() {
+// measureWork sets the fields of s that tell whether the web servers of n are idle. Both deploy and
+// drain --wait wait until Requests and Arrivals are 0.
+func (a *Agent) measureWork(n *node.Node, s *Standing) {
+	for _, svc := range n.Services {
+		s.Requests, s.Arrivals = s.Requests+svc.InFlight, s.Arrivals+svc.Arrivals
+	}
+	if n.ID != a.state.id {
 		return
 	}
-	n, err := a.network.CountClients(a.config.Load().Node.Address)
-	if err != nil {
-		a.log.Warn("cannot count the web server's connections", "error", err)
+	for _, requests := range a.retired.Requests() {
+		s.Requests += requests
+	}
+	if !a.opt.Announce || n.State != node.Draining {
 		return
 	}
-	s.Requests, s.Connections = n, true
+	// An announcing agent sees no requests, so open connections are the only sign of them.
+	count, err := a.network.CountClients(a.config.Load().Node.Address)
+	if a.commands.countErrLog.Record(a.log, "cannot count the web server's connections", err); err == nil {
+		s.Requests, s.Connections = count, true
+	}
+}
+
+// drainWait remembers the polls of drain --wait, in order to report a long wait as a finding.
+type drainWait struct {
+	mu              sync.Mutex
+	since, lastPoll time.Time
+}
+
+// drainPollTTL is the time without a poll after which drain --wait counts as ended.
+const drainPollTTL = 2 * time.Second
+
+// recordDrainPoll records that a command has asked for the status s.
+func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
+	if s.State != node.Draining.String() || s.Requests == 0 && s.Arrivals == 0 {
+		return
+	}
+	w := &a.commands.drainWait
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if now.Sub(w.lastPoll) > drainPollTTL {
+		w.since = now
+	}
+	if w.lastPoll = now; now.Sub(w.since) > turnStallTime {
+		a.problems.ReportUntil(now.Add(drainPollTTL), findingDeployment,
+			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
+			"end its downloads, event streams and sticky sessions, and move clients that connect directly",
+			w.since)
+	}
 }

@@ -101,10 +101,7 @@ func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cac
 			out = append(out, before)
 			continue
 		}
-		origin, err := sampler.NewOrigin(sampler.OriginConfig{
-			Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
-			TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(healthCheckDialer(c.Reach, c.Origin, cache)),
-		})
+		origin, err := sampler.NewOrigin(newOriginConfig(cfg, c, cache, wrap))
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
@@ -117,6 +114,14 @@ func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cac
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// newOriginConfig returns the settings for the health checks of one [[serve]].
+func newOriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap dialWrapper) sampler.OriginConfig {
+	return sampler.OriginConfig{
+		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
+		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(healthCheckDialer(c.Reach, c.Origin, cache)),
+	}
 }
 
 // equalServeConfig reports whether a and b are equal, including their CA certificates.

@@ -73,7 +73,7 @@ func reasonFlag() cli.Flag {
 }
 
 func forceFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "force", Usage: "drain the node even if it is the last member of a farm"}
+	return &cli.BoolFlag{Name: "force", Usage: "take out even the last working member of a farm"}
 }
 
 func validateReasonFlag(c *cli.Context) error {
@@ -126,10 +126,13 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	return waitUntilIdle(c, a, s)
 }
 
-// sendNodeCommand drains or undrains the named node. An empty name means this host and implies
-// --force, which shutdown scripts rely on.
+// sendNodeCommand drains or undrains the named node. An empty name means this host, which needs no
+// --force if it is the only member of its farm: the shutdown scripts of single servers rely on that.
 func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
-	s, err := a.Command(c.Context, agent.Command{Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(), Force: name == "" || c.Bool("force")})
+	s, err := a.Command(c.Context, agent.Command{
+		Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(),
+		Force: name == "" || c.Bool("force"), OnlyIfSole: !c.Bool("force"),
+	})
 	if errors.Is(err, errors.ErrUnsupported) && name == "" && !c.Bool("wait") {
 		return s, a.Do(c.Context, action) // the running agent is older than this binary
 	}

@@ -157,5 +157,6 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	s.at(1, "drain www2", `1 .*no response from`)
 	two, _, _ = s.start(2, `[]`)
 	s.sees(two, "draining "+by, "draining "+by+" disk", "up "+by)
-	s.at(3, "drain", `0 .*warning: no member of farm web`) // the local host never needs --force
+	s.at(3, "drain", `1 .*last available member of web: .*--force`)
+	s.at(3, "drain --force", `0 .*warning: no member of farm web`)
 }

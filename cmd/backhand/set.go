@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -56,6 +57,16 @@ func runSet(c *cli.Context) error {
 	if !c.Bool("farm") && c.String("engine") == "" { // --engine bypasses the local agent
 		if a, self := agentClientForNode(c, update.Name); a != nil {
 			return setNodeState(c, a, state, self)
+		}
+	}
+	if state != "on" && state != "up" && !c.Bool("farm") && !c.Bool("force") {
+		// An older engine responds with 404, and the update reports any other rejection.
+		switch r, err := e.post(c.Context, "check/phys", update); r.Status {
+		case http.StatusConflict:
+			return fmt.Errorf("%s: use --force to set %s %s anyway",
+				sanitizeRemoteText(r.Refusal), node.Printable(update.Name), state)
+		case 0: // no response
+			return err
 		}
 	}
 	if _, err := e.post(c.Context, endpoint, update); err != nil {

@@ -137,14 +137,15 @@ func (h *handler) newEndpoints() map[string]endpoint {
 		"status/debug":  {PartStatus, readMethods, h.serveDebugStatus, nil},
 		"update/farm":   {PartUpdate, writeMethods, h.serveFarmUpdate, h.farmCodes.isNameArg},
 		"update/phys":   {PartUpdate, writeMethods, h.servePhysUpdate, h.physCodes.isNameArg},
+		"check/phys":    {PartUpdate, writeMethods, h.servePhysCheck, h.physCodes.isNameArg},
 		"mirror/farm":   {PartMirror, postOnlyMethods, h.serveMirrorFarm, nil},
 		"mirror/phys":   {PartMirror, postOnlyMethods, h.serveMirrorPhys, nil},
 	}
 }
 
 // endpointNames lists the endpoints for error messages.
-const endpointNames = "balance, status/farm, status/phys, status/engine, status/debug, update/farm, update/phys, mirror/farm and " +
-	"mirror/phys"
+const endpointNames = "balance, status/farm, status/phys, status/engine, status/debug, update/farm, update/phys, " +
+	"check/phys, mirror/farm and mirror/phys"
 
 // exchange holds one HTTP request and its response. It is pooled, so balance queries do not
 // allocate.

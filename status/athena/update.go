@@ -1,8 +1,10 @@
 package athena
 
 import (
+	"context"
 	"fmt"
 	"math"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,10 +29,27 @@ func (h *handler) servePhysUpdate(x *exchange) error {
 	return applyUpdates(h, x, h.physCodes, h.cfg.Engine.Physes)
 }
 
-// applyUpdates validates all embedded requests and then passes their updates to the engine.
-func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(time.Time) []T) error {
+// updateChecker is an optional interface of an [Engine].
+type updateChecker interface {
+	CheckUpdates(context.Context, []node.Update) error
+}
+
+// servePhysCheck changes nothing. It responds with 409 if the same request to update/phys would
+// leave a farm without a working member.
+func (h *handler) servePhysCheck(x *exchange) error {
+	updates, err := parseUpdates(h, x, h.physCodes, h.cfg.Engine.Physes)
+	if checker, ok := h.cfg.Engine.(updateChecker); ok && err == nil {
+		if err := checker.CheckUpdates(x.req.Context(), updates); err != nil {
+			return &httpError{http.StatusConflict, err.Error()}
+		}
+	}
+	return err
+}
+
+// parseUpdates validates all embedded requests and returns their updates.
+func parseUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(time.Time) []T) ([]node.Update, error) {
 	if len(x.args) == 0 {
-		return x.errorAt(0, "expected the name of a %s, as in h=NAME, and the values to set", t.entityKind)
+		return nil, x.errorAt(0, "expected the name of a %s, as in h=NAME, and the values to set", t.entityKind)
 	}
 	now := h.cfg.Now()
 	var updates []node.Update
@@ -39,22 +58,22 @@ func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 	for i := range x.requestEnds {
 		c, err := t.parseUpdateRequest(&x.query, x.requestArgs(i), now)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		names := c.names
 		if c.farmFilter != "" || slices.ContainsFunc(names, func(s string) bool { return strings.Contains(s, "*") }) {
 			if patternCount += len(names); patternCount > maxRequests {
-				return tooManyRequestsError()
+				return nil, tooManyRequestsError()
 			}
 			if all == nil {
 				all = list(now)
 			}
 			if names, err = t.expandPatterns(all, names, c.farmFilter); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		if len(updates)+len(names) > maxRequests {
-			return tooManyRequestsError()
+			return nil, tooManyRequestsError()
 		}
 		for _, name := range names {
 			u := c.update
@@ -62,8 +81,14 @@ func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(tim
 			updates = append(updates, u)
 		}
 	}
-	if len(updates) == 0 { // a wildcard matched nothing
-		return nil
+	return updates, nil
+}
+
+// applyUpdates passes the updates of all embedded requests to the engine, if all are valid.
+func applyUpdates[T any](h *handler, x *exchange, t *codeTable[T], list func(time.Time) []T) error {
+	updates, err := parseUpdates(h, x, t, list)
+	if len(updates) == 0 { // an error, or a wildcard matched nothing
+		return err
 	}
 	if err := h.cfg.Engine.Update(x.describeSender(), updates); err != nil {
 		return err

@@ -14,6 +14,7 @@
 package athenaapi
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -39,6 +40,8 @@ type Agent struct {
 	WaitForSnapshot func()
 	// MirrorSummaries returns a status line for each mirror target.
 	MirrorSummaries func(now time.Time) []string
+	// CheckUpdates returns an error if updates would leave a farm without a working member.
+	CheckUpdates func(context.Context, []node.Update) error
 }
 
 // Engine implements [athena.Engine]. All of an agent's API listeners share one.

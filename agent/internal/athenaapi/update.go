@@ -1,6 +1,7 @@
 package athenaapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,6 +36,11 @@ func (e *Engine) Update(by string, updates []node.Update) error {
 		a.WaitForSnapshot()
 	}
 	return nil
+}
+
+// CheckUpdates answers the endpoint check/phys.
+func (e *Engine) CheckUpdates(ctx context.Context, updates []node.Update) error {
+	return e.agent.CheckUpdates(ctx, updates)
 }
 
 // splitUpdates separates this node's statistics from store updates, rejecting those to other nodes.

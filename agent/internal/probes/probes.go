@@ -54,7 +54,7 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 		}
 		for _, m := range f.Candidates {
 			n := m.Node
-			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirmBeats) && isSafeToProbe(m) {
+			if n != nil && !seen[n.ID] && n.Age(s.Clock(now)) <= n.Beats(confirmBeats) && IsSafeToProbe(m) {
 				seen[n.ID], all = true, append(all, m)
 			}
 		}
@@ -62,9 +62,9 @@ func Nodes(s *node.Snapshot, now time.Time, of func(farm string) bool) (all []*n
 	return all
 }
 
-// isSafeToProbe reports whether m's address is trustworthy. An unauthenticated beat can claim any
+// IsSafeToProbe reports whether m's address is trustworthy. An unauthenticated beat can claim any
 // address, so it counts only if it came from that address.
-func isSafeToProbe(m *node.Member) bool {
+func IsSafeToProbe(m *node.Member) bool {
 	n := m.Node
 	return n == nil || n.Key != 0 || n.From.Unmap() == n.Addr.Addr()
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// recordAcks remembers the peers that have acknowledged the step. Their later beats need not repeat
-// the token, because the gossip table never goes back to an older beat.
+// recordAcks remembers the peers that have acknowledged the step, and their reports. Later beats
+// need not repeat the token, because the gossip table never goes back to an older beat.
 func (h *Host) recordAcks(v *View) {
 	if h.token == 0 {
 		return
@@ -22,6 +22,10 @@ func (h *Host) recordAcks(v *View) {
 	for _, p := range v.Peers {
 		if slices.Contains(p.Beat.Acks, h.token) || p.Legacy && p.Heard.Sub(h.since) > legacyDelay {
 			h.acked[p.ID] = true
+			delete(h.reports, p.ID)
+		}
+		if i := slices.IndexFunc(p.Beat.Reports, func(r Report) bool { return r.Token == h.token }); i >= 0 {
+			h.reports[p.ID] = p.Beat.Reports[i]
 		}
 	}
 }
@@ -29,6 +33,9 @@ func (h *Host) recordAcks(v *View) {
 // dependsOn reports whether the step needs the acknowledgment of p. The steps of the queue include
 // the load balancers, so that the host is not drained in vain.
 func (h *Host) dependsOn(p *Peer, v *View) bool {
+	if p.Silent && h.Step > Running {
+		return false
+	}
 	return p.maySend() || h.Step.IsQueued() && p.isMember(v.Farms)
 }
 
@@ -38,8 +45,8 @@ func (h *Host) isSilent(p *Peer, v *View) bool {
 	return p.Silent && h.dependsOn(p, v) && (h.Step.IsQueued() || !h.acked[p.ID])
 }
 
-// describeSilentPeers names the silent peers that stop the step, or returns "".
-func (h *Host) describeSilentPeers(v *View) string {
+// describeSilentPeers names the silent peers that stop the step, if any.
+func (h *Host) describeSilentPeers(v *View) Delay {
 	var silent []string
 	argument := ""
 	for _, p := range v.Peers {
@@ -52,19 +59,21 @@ func (h *Host) describeSilentPeers(v *View) string {
 		}
 	}
 	if silent == nil {
-		return ""
+		return Delay{}
 	}
 	if len(silent) > 1 {
 		argument = "NODE"
 	}
-	return fmt.Sprintf("%s silent and may still be deploying or sending requests: restore contact "+
-		"or, for a host that is gone, run 'backhand forget %s' here", subject(silent), argument)
+	return Delay{
+		subject(silent) + " silent and may still be deploying or sending requests",
+		"restore contact or, for a host that is gone, run 'backhand forget " + argument + "' on the waiting host",
+	}
 }
 
-// describeMissingAcks says which peers the step is waiting for, or returns "" if none.
-func (h *Host) describeMissingAcks(v *View) string {
-	if text := h.describeSilentPeers(v); text != "" {
-		return text
+// describeMissingAcks says which peers the step is waiting for, if any.
+func (h *Host) describeMissingAcks(v *View) Delay {
+	if silent := h.describeSilentPeers(v); silent.IsSet() {
+		return silent
 	}
 	var missing []string
 	for _, p := range v.Peers {
@@ -73,9 +82,12 @@ func (h *Host) describeMissingAcks(v *View) string {
 		}
 	}
 	if missing == nil {
-		return ""
+		return Delay{}
 	}
-	return "no acknowledgment yet from " + JoinNames(missing)
+	return Delay{
+		"no acknowledgment yet from " + JoinNames(missing),
+		"run 'backhand doctor' there to check that beats and requests pass",
+	}
 }
 
 // LegacyPeers returns the names of the members and load balancers that do not know deployments.

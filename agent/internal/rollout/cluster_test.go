@@ -148,6 +148,7 @@ func (c *modelCluster) advance(n *modelNode) {
 func (c *modelCluster) runProgram(n *modelNode) {
 	n.host.RecordCheck(c.now(), "")
 	n.host.End("", c.now())
+	n.host.RecordBaseline(c.now(), nil)
 	n.host.Start(c.now())
 }
 
@@ -163,5 +164,5 @@ func (c *modelCluster) reach(n *modelNode, s Step) {
 			return
 		}
 	}
-	c.t.Fatalf("%s is in step %d (%s%s), want %d", n.name, n.host.Step, n.host.Reason, n.host.Error, s)
+	c.t.Fatalf("%s is in step %d (%s%s), want %d", n.name, n.host.Step, n.host.Delay, n.host.Error, s)
 }

@@ -23,4 +23,13 @@
 //
 // The members come from a [Roster], which outlasts restarts and the gossip table. An agent saves a
 // member there before it acknowledges that member's token.
+//
+// # Objections
+//
+// Beats do not show which members a load balancer can reach, or whose requests fail. So an agent
+// adds a [Report] to its acknowledgment, and keeps it current until the program starts. A host with
+// an [Objection] takes no turn. If it has one already, it returns to service and queues again. It
+// does the same if it cannot finish draining because a load balancer is silent.
+//
+// A host needs every acknowledgment to leave its farms, but none to return to them.
 package rollout

@@ -10,8 +10,8 @@ import (
 
 func wantState(t *testing.T, n *modelNode, step Step, text string) {
 	t.Helper()
-	if h := n.host; h.Step != step || !strings.Contains(h.Reason+h.Error, text) {
-		t.Fatalf("%s is in step %d with %q, want step %d with %q", n.name, h.Step, h.Reason+h.Error, step, text)
+	if h := n.host; h.Step != step || !strings.Contains(h.Delay.String()+h.Error, text) {
+		t.Fatalf("%s is in step %d with %q, want step %d with %q", n.name, h.Step, h.Delay.String()+h.Error, step, text)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestFailureStopsWaitingHosts(t *testing.T) {
 		}
 		if !rollBack {
 			c.begin(waiting, Request{})
-			c.run(5)
+			c.run(silentTicks + 2)
 			wantState(t, waiting, Idle, "failed on n1")
 			c.begin(failing, Request{})
 		}
@@ -99,7 +99,7 @@ func TestOneMemberStaysUnlessForced(t *testing.T) {
 	c.begin(c.nodes[3], Request{})
 	c.begin(c.nodes[1], Request{MaxOut: 5})
 	c.reach(c.nodes[1], Running)
-	wantState(t, c.nodes[3], Idle, "only member of farm api")
+	wantState(t, c.nodes[3], Idle, "no beats from other members of farm api")
 	c.begin(c.nodes[2], Request{MaxOut: 5})
 	c.run(30)
 	wantState(t, c.nodes[2], Waiting, "n1 is deploying")
@@ -181,7 +181,7 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 	}{
 		"expired":              {before: Peer{Identity: old}, kept: true},
 		"left":                 {before: Peer{Identity: left}},
-		"left, then restart":   {before: Peer{Identity: left}, restart: true, kept: true},
+		"left, then restart":   {before: Peer{Identity: left}, restart: true},
 		"left while deploying": {before: Peer{Identity: left, Beat: Beat{Step: Running}}, kept: true},
 		"address reused":       {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Addr: "a"}}}},
 		"name reused":          {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Name: "www"}}}},
@@ -196,28 +196,48 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 	}
 }
 
-func TestSelectAcksReachesEveryToken(t *testing.T) {
-	var queued []uint64
-	for i := range uint64(200) {
-		queued = append(queued, i+2)
-	}
-	seen := map[uint64]bool{}
-	for sequence := range uint64(4) {
-		acks := SelectAcks([]uint64{1}, queued, sequence)
-		if len(acks) != MaxAcks || acks[0] != 1 {
-			t.Fatalf("got %v", acks)
+func TestRepliesReachEveryToken(t *testing.T) {
+	for objection, beats := range map[Objection]uint64{NoObjection: 4, LastMember: 9} {
+		var replies []Reply
+		for token := uint64(201); token > 0; token-- {
+			replies = append(replies, Reply{Report{Token: token, Objection: objection}, true, token > 1})
 		}
-		for _, token := range acks {
-			seen[token] = true
+		seen := map[uint64]bool{}
+		for sequence := range beats {
+			b := Beat{Stall: Delay{strings.Repeat("x", 300), "wait"}}
+			b.AddReplies(replies, sequence)
+			data := b.Encode()
+			if b = ParseBeat(data); len(data) > maxBeatSize || b.Acks[0] != 1 {
+				t.Fatalf("got %d bytes with %v", len(data), b.Acks)
+			}
+			for _, token := range b.Acks {
+				seen[token] = true
+				if objection != NoObjection && !slices.Contains(b.Reports, Report{Token: token, Objection: objection}) {
+					t.Fatalf("token %d is acknowledged without its objection", token)
+				}
+			}
+		}
+		if len(seen) != 201 {
+			t.Errorf("%d beats acknowledged %d of 201 tokens", beats, len(seen))
 		}
 	}
-	if len(seen) != 201 {
-		t.Errorf("four beats acknowledged %d of 201 tokens", len(seen))
+}
+
+// Load balancers of other vendors or of release 1.3 raise no objections.
+func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
+	for _, step := range []Step{Draining, Stopping, Finishing, Stopped} {
+		c := newCluster(t, 1, web, web)
+		c.begin(c.nodes[1], Request{})
+		c.reach(c.nodes[1], step)
+		c.nodes[2].unhealthy = web
+		c.run(20)
+		wantState(t, c.nodes[1], Waiting, "n2 is unhealthy")
 	}
 }
 
 func FuzzParseBeat(f *testing.F) {
 	f.Add(Beat{Step: Waiting, Ticket: 1, Token: 2, Failure: 3, Acks: []uint64{4, 5}}.Encode())
+	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2}}, Stall: Delay{"a", "b"}}.Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)

@@ -34,9 +34,14 @@ func (p *Peer) isMember(farms []string) bool {
 	return slices.ContainsFunc(p.Farms, func(f string) bool { return slices.Contains(farms, f) })
 }
 
+// members returns the peers that share a farm with this host.
+func (v *View) members() []Peer {
+	return slices.DeleteFunc(slices.Clone(v.Peers), func(p Peer) bool { return !p.isMember(v.Farms) })
+}
+
 // maySend reports whether p may send requests to this host. A silent load balancer may, because
 // the loss of beats says nothing about requests.
-func (p *Peer) maySend() bool { return !p.Silent && p.Proxies || p.Balancer && !p.Left }
+func (p *Peer) maySend() bool { return !p.Left && (!p.Silent && p.Proxies || p.Balancer) }
 
 // maxAbsent limits the nodes that a roster keeps after the gossip table has dropped them.
 const maxAbsent = 1024
@@ -76,7 +81,8 @@ func (r *Roster) Forget(match func(Identity) bool) (removed []Identity) {
 }
 
 // Update merges the nodes of the gossip table into the roster. It returns them together with the
-// remembered nodes that the table lacks, which are silent, and without those that were replaced.
+// remembered nodes that the table lacks, which are silent, and without those that were replaced
+// or have shut down while idle. If one of the latter returns, its own roster still has this host.
 func (r *Roster) Update(table []Peer) []Peer {
 	liveAddrs, liveNames, listed := map[string]bool{}, map[string]bool{}, map[string]Step{}
 	for _, p := range table {
@@ -86,8 +92,8 @@ func (r *Roster) Update(table []Peer) []Peer {
 	}
 	var peers []Peer
 	for _, p := range table {
-		if p.Silent && liveAddrs[p.Addr] {
-			continue // reinstalled with a new ID
+		if p.Silent && liveAddrs[p.Addr] || p.Left && p.Beat.Step == Idle {
+			continue
 		}
 		old := r.known[p.ID]
 		p.Balancer = p.Proxies && (p.Balancer || old.Balancer) // an idle one shows no traffic
@@ -99,10 +105,10 @@ func (r *Roster) Update(table []Peer) []Peer {
 	}
 	absent := 0
 	for _, id := range r.List() {
-		// The table has just dropped an idle node that shut down an hour ago, or whose name a new
-		// node has taken, as with a recreated container.
+		// The table has just dropped an idle node whose name a new node has taken, as with a
+		// recreated container.
 		step, wasListed := r.listed[id.ID]
-		gone := wasListed && step == Idle && (id.Left || liveNames[id.Name])
+		gone := wasListed && step == Idle && liveNames[id.Name]
 		if _, ok := listed[id.ID]; !ok && !gone && !liveAddrs[id.Addr] && absent < maxAbsent {
 			absent++
 			peers = append(peers, Peer{Identity: id, Silent: true})

@@ -1,0 +1,84 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/rollout"
+	"backhand/gossip/sampler"
+)
+
+// An open port says nothing about an application behind a web server. So for an origin without a
+// check, a deployment requests the home page before the program, and requires a response afterwards
+// if there was one. A new release gets more time, because its caches are cold.
+const (
+	homePageTimeoutBefore = 5 * time.Second
+	homePageTimeoutAfter  = 15 * time.Second
+)
+
+// checkOrigins runs the checks that the current step needs, if any.
+func (d *deployer) checkOrigins(ctx context.Context) {
+	d.mu.Lock()
+	step, needsBaseline, answered := d.host.Step, d.host.NeedsBaseline(), d.host.Answered
+	began := time.Now()
+	d.mu.Unlock()
+	switch a := d.agent; {
+	case needsBaseline:
+		answered = a.findAnsweringFarms(ctx)
+		d.mu.Lock()
+		d.host.RecordBaseline(began, answered)
+		d.mu.Unlock()
+	case step == rollout.Checking:
+		problem := a.findUnhealthyOrigin(ctx, answered)
+		d.mu.Lock()
+		d.host.RecordCheck(began, problem)
+		d.mu.Unlock()
+		component.Sleep(ctx, min(a.config.Load().Gossip.Interval, time.Second))
+	}
+}
+
+// findAnsweringFarms returns the farms without a check whose origin answers for its home page.
+func (a *Agent) findAnsweringFarms(ctx context.Context) (farms []string) {
+	for _, s := range a.config.Load().Serve {
+		if s.Check == "" && a.checkOrigin(ctx, s, homePageTimeoutBefore) == "" {
+			farms = append(farms, s.Farm)
+		}
+	}
+	return farms
+}
+
+// findUnhealthyOrigin checks all origins once and describes the first failure, or returns "".
+func (a *Agent) findUnhealthyOrigin(ctx context.Context, answered []string) string {
+	for _, s := range a.config.Load().Serve {
+		var homePageTimeout time.Duration
+		if s.Check == "" && slices.Contains(answered, s.Farm) {
+			homePageTimeout = homePageTimeoutAfter
+		}
+		if problem := a.checkOrigin(ctx, s, homePageTimeout); problem != "" {
+			return fmt.Sprintf("farm %s: %s", s.Farm, problem)
+		}
+	}
+	return ""
+}
+
+// checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
+// page. It uses a new checker, because the regular one's result may date from before the program.
+func (a *Agent) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
+	check := newOriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
+	if homePageTimeout != 0 {
+		check.Check, check.Timeout = "/", homePageTimeout
+		check.Good = func(status int) bool { return status < http.StatusInternalServerError }
+	}
+	origin, err := sampler.NewOrigin(check)
+	if err != nil {
+		return err.Error()
+	}
+	origin.Probe(ctx)
+	_, problem = origin.Ready()
+	return problem
+}

@@ -1,0 +1,135 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Objection is a reason why a host should stay in service. The values are sent in beats. If there
+// are several, an agent reports the highest.
+type Objection uint8
+
+// The objections of an agent to a host's leaving a farm.
+const (
+	NoObjection Objection = iota
+	Undecided             // it needs a moment to probe the other members
+	SoleMember            // it knows no other member
+	LastMember            // it reaches no other working member that stays in service
+	BadRelease            // a member that was just deployed is unhealthy, or fails requests
+)
+
+// namedReport is a report about the current token, with the name of its sender.
+type namedReport struct {
+	Report
+	from string
+}
+
+// currentReports returns the reports of this host's own agent and of the peers that are not silent.
+func (h *Host) currentReports(v *View) (all []namedReport) {
+	all = append(all, namedReport{v.Own, v.Name})
+	for _, p := range v.Peers {
+		if r, ok := h.reports[p.ID]; ok && !p.Silent {
+			all = append(all, namedReport{r, p.Name})
+		}
+	}
+	return all
+}
+
+// findObjection describes the first report with one of the given objections.
+func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
+	for _, r := range h.currentReports(v) {
+		if !slices.Contains(kinds, r.Objection) || int(r.Farm) >= len(v.Farms) {
+			continue
+		}
+		switch farm := v.Farms[r.Farm]; r.Objection {
+		case Undecided:
+			return Delay{Cause: fmt.Sprintf("%s is checking the other members of farm %s", r.from, farm)}
+		case BadRelease:
+			return Delay{
+				fmt.Sprintf("%s reports that a member of farm %s has been failing since its deployment", r.from, farm),
+				"find it with 'backhand status' there, and repair it or roll it back with 'backhand deploy'",
+			}
+		default:
+			return Delay{
+				fmt.Sprintf("%s reaches no other working member of farm %s", r.from, farm),
+				"run 'backhand status' and 'backhand doctor' there, and repair another member",
+			}
+		}
+	}
+	return Delay{}
+}
+
+// isOut reports whether the host is out of service regardless of this deployment.
+func (h *Host) isOut() bool { return h.KeepDrained || h.WasFailed }
+
+// findBindingObjection is findObjection for a deployment, which may be exempt from all objections.
+func (h *Host) findBindingObjection(v *View, kinds ...Objection) Delay {
+	if h.Request.Force || h.isOut() {
+		return Delay{}
+	}
+	return h.findObjection(v, kinds...)
+}
+
+// describeLastMember says which farm has no other member in service, according to the beats. That
+// also protects farms behind load balancers that send no reports.
+func (h *Host) describeLastMember(v *View) Delay {
+	for _, farm := range v.Farms {
+		serves := func(p Peer) bool {
+			return !p.Silent && !p.Drained && slices.Contains(p.Farms, farm) && !slices.Contains(p.Unhealthy, farm)
+		}
+		if !h.Request.Force && !slices.Contains(v.Unhealthy, farm) && !slices.ContainsFunc(v.Peers, serves) {
+			return Delay{Cause: "no other member of farm " + farm + " is in service"}
+		}
+	}
+	return Delay{}
+}
+
+// isSoleMemberConfirmed reports whether the load balancers know no other member either. Otherwise
+// the beats of other members may just not reach this host.
+func (h *Host) isSoleMemberConfirmed(v *View) bool {
+	knowsOthers := func(p Peer) bool { return p.Balancer && h.reports[p.ID].Objection != SoleMember }
+	return v.Alone ||
+		len(v.Peers) > 0 && h.findObjection(v, SoleMember).IsSet() && !slices.ContainsFunc(v.Peers, knowsOthers)
+}
+
+// findFailedRelease returns why the deployment must end because another member's has failed, or "".
+func (h *Host) findFailedRelease(v *View) string {
+	if h.PeerFailures == nil {
+		h.PeerFailures = map[string]uint64{}
+	}
+	bad := h.findBindingObjection(v, BadRelease)
+	for _, p := range v.members() {
+		before, seen := h.PeerFailures[p.ID]
+		if !seen && !p.Silent {
+			h.PeerFailures[p.ID] = p.Beat.Failure
+		}
+		// A script may roll the member back before a beat with the step Failed arrives.
+		failedMeanwhile := seen && p.Beat.Failure != 0 && p.Beat.Failure != before
+		// If a repair was started on all hosts at once, the member's command may be a little late.
+		staysFailed := h.isStoppedBy(&p, v) && h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
+		// After a rollback there would be no objection left, and this host would install the release.
+		isRolledBack := bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram()
+		if failedMeanwhile || staysFailed || isRolledBack {
+			return fmt.Sprintf("the deployment failed on %s: repair that host with 'backhand "+
+				"deploy' or 'backhand undrain', and then try again", p.Name)
+		}
+		if p.Beat.Step.IsInstalling() {
+			h.deployedPeers[p.ID], h.badSince = true, time.Time{}
+		}
+	}
+	if !bad.IsSet() {
+		return ""
+	}
+	h.badSince = cmp.Or(h.badSince, v.Now)
+	if limit := h.Request.HealthTimeout; limit > 0 && v.Now.Sub(h.badSince) > limit {
+		return bad.String()
+	}
+	return ""
+}
+
+// isStoppedBy reports whether p has failed, and this host does not need a repair itself.
+func (h *Host) isStoppedBy(p *Peer, v *View) bool {
+	return p.Beat.Step == Failed && !h.isOut() && len(v.Unhealthy) == 0
+}

@@ -1,0 +1,96 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/rollout"
+	"backhand/gossip/node"
+)
+
+// inquiryTimeout limits the wait for objections to a drain. It allows for a lost beat and a failed
+// probe, and is well below the timeout of a command from another host.
+const inquiryTimeout = 6 * time.Second
+
+// inquire asks the members and load balancers whether this host may be drained. They count it as
+// out until end is called.
+func (d *deployer) inquire() (q rollout.Inquiry, end func()) {
+	setInquiry := func(active bool) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.inquiry = rollout.Inquiry{}
+		if d.host.SetInquiry(active, time.Now()); d.checkWritable() == nil {
+			d.commitStep()
+		}
+	}
+	setInquiry(true)
+	for began, canWait := time.Now(), true; canWait && !q.Complete; {
+		time.Sleep(20 * time.Millisecond)
+		d.mu.Lock()
+		q, canWait = d.inquiry, time.Since(began) < inquiryTimeout && d.checkWritable() == nil
+		d.mu.Unlock()
+	}
+	return q, func() { setInquiry(false) }
+}
+
+// checkDrain returns an error if c would remove the last working member of a farm. last is the
+// result of findLastMemberFarms.
+func checkDrain(c Command, last []string, q rollout.Inquiry) error {
+	if c.Force { // q is empty unless OnlyIfSole is set
+		q.SoleMember = rollout.Delay{}
+		last = slices.DeleteFunc(slices.Clone(last), func(f string) bool { return !slices.Contains(q.SharedFarms, f) })
+	}
+	switch objection := cmp.Or(q.LastMember, q.SoleMember); {
+	case len(last) > 0 && q.Uncertain:
+		return fmt.Errorf("the node receives no beats from another available member of %s: "+
+			"run 'backhand doctor' there, or 'backhand forget' for a member that is gone",
+			strings.Join(last, " and "))
+	case len(last) > 0:
+		return newLastMemberError(last)
+	case objection.IsSet():
+		return fmt.Errorf("%s: repair one, or use --force to drain the node anyway", objection.Cause)
+	}
+	return nil
+}
+
+func newLastMemberError(farms []string) error {
+	return fmt.Errorf("the node is the last available member of %s: use --force to drain it anyway",
+		strings.Join(farms, " and "))
+}
+
+// findLastMemberFarms returns the farms in which only the given node is available to this agent.
+func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
+	for _, f := range s.Farms {
+		serving := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
+			isLeaving := m.Node != nil && m.Node.ID != id && rollout.ParseBeat(m.Node.Deployment).WantsDrain
+			return isLeaving || m.Contact() == node.ContactFailed || unavailableReason(f, m, s.Taken) != ""
+		})
+		if f.Others.Candidates == 0 && len(serving) == 1 && serving[0].Node != nil && serving[0].Node.ID == id {
+			farms = append(farms, node.Printable(f.Name))
+		}
+	}
+	return farms
+}
+
+// checkStaticUpdates returns an error if the updates would take the last working members of a farm
+// out of service.
+func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) error {
+	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
+	defer cancel()
+	removed := map[string]bool{}
+	for _, u := range updates {
+		off, drain, _ := u.OnOff()
+		removed[u.Name] = off || drain || u.Down != nil && *u.Down
+	}
+	isRemoved := func(m *node.Member) bool { return m.Node == nil && removed[m.Name] }
+	for _, f := range a.snapshot.Load().Farms {
+		if a.commands.deployer.guard.WouldEmpty(ctx, f, isRemoved) {
+			return fmt.Errorf("farm %s would have no working member left", f.Name)
+		}
+	}
+	return nil
+}
