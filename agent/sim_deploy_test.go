@@ -1,0 +1,312 @@
+package agent
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/rollout"
+	"backhand/gossip/node"
+)
+
+// simulateSite runs a test on a new site.
+func simulateSite(t *testing.T, l siteLayout, test func(*simSite)) {
+	simulate(t, 1, func(c *simCluster) { test(c.startSite(l)) })
+}
+
+// simulateLayouts runs a test with members that proxy and with members that announce.
+func simulateLayouts(t *testing.T, name string, l siteLayout, test func(*simSite)) {
+	for _, l.announcing = range []bool{false, true} {
+		t.Run(fmt.Sprintf("%s,announcing=%v", name, l.announcing), func(t *testing.T) { simulateSite(t, l, test) })
+	}
+}
+
+var twoMembers = siteLayout{fronts: 1, members: 2}
+
+func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
+	test := func(s *simSite) {
+		s.startTraffic(s.fronts[0], "/", "/api/")
+		s.repeat(200*time.Millisecond, func() { s.visitor.get(s.fronts[0], "/assets/old.js") })
+		s.repeat(time.Second, func() {
+			if text := s.fronts[0].findings(findingDeployment); text != "" {
+				s.errorf("finding: %s", text)
+			}
+		})
+		if s.must(s.wait(s.deployAll(missingAssets, Deployment{})...)); s.failures.Load() > 0 {
+			s.errorf("%d requests failed", s.failures.Load())
+		}
+	}
+	simulateLayouts(t, "three", siteLayout{fronts: 1, members: 3}, test)
+	simulateSite(t, siteLayout{fronts: 1, members: 2, symmetric: true}, func(s *simSite) {
+		s.startTraffic(s.members[0], "/")
+		test(s)
+	})
+}
+
+// Faults that make the second member useless. Only the first shows in its beats.
+var memberFaults = map[string]func(*simSite){
+	"crash":       func(s *simSite) { s.members[1].crash() },
+	"firewall":    func(s *simSite) { s.setFault(hostnettest.RejectTCP, s.members[1], s.fronts[0]) },
+	"application": func(s *simSite) { s.members[1].app.set(deadRelease); s.startTraffic(s.fronts[0], "/") },
+}
+
+func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
+	for name, inject := range memberFaults {
+		simulateLayouts(t, name, twoMembers, func(s *simSite) {
+			last := s.members[0]
+			inject(s)
+			time.Sleep(passiveDetectionTime)
+			s.wantError(last.command("drain", last), "member of")
+			_, err := last.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
+			s.wantError(err, "member of")
+			d := s.deploy(last, goodRelease, Deployment{})
+			s.fronts[0].wantFinding(findingDeployment, "backhand deploy is waiting on www1")
+			if s.wantRuns(0, d); !last.step().IsQueued() {
+				s.errorf("the last member is %v", last.step())
+			}
+		})
+	}
+}
+
+func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
+	for name, inject := range memberFaults {
+		simulateLayouts(t, name, twoMembers, func(s *simSite) {
+			for range 2 { // one for each member
+				s.tasks.Go(func() { s.visitor.get(s.fronts[0], "/download?wait=40s") })
+				time.Sleep(time.Second)
+			}
+			d := s.deploy(s.members[0], goodRelease, Deployment{})
+			d.host.waitForStep(rollout.Finishing)
+			inject(s)
+			s.waitFor(10*time.Second, "the return", func() bool { return d.host.agent.State() == node.Up })
+			s.wantServedBy(s.fronts[0], d.host)
+			time.Sleep(35 * time.Second)
+			s.wantRuns(0, d)
+		})
+	}
+}
+
+func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
+	for _, fronts := range []int{0, 1} {
+		simulateSite(t, siteLayout{fronts: fronts, members: 2}, func(s *simSite) {
+			var drains sync.WaitGroup
+			for _, h := range s.members {
+				drains.Go(func() { _ = h.command("drain", h) })
+			}
+			if drains.Wait(); s.members[0].agent.State() != node.Up && s.members[1].agent.State() != node.Up {
+				s.errorf("both members are drained")
+			}
+		})
+	}
+	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
+		s.setFault(hostnettest.RejectTCP, s.members[2], s.fronts[0])
+		s.repeat(20*time.Millisecond, func() {
+			if s.members[0].step().Drains() && s.members[1].step().Drains() {
+				s.errorf("both reachable members are drained")
+			}
+		})
+		d := Deployment{MaxOut: 2}
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, d), s.deploy(s.members[1], goodRelease, d)))
+	})
+}
+
+func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 1}, func(s *simSite) {
+		h := s.members[0]
+		s.wantError(s.wait(s.deploy(h, goodRelease, Deployment{})), "--force")
+		s.wantError(h.command("drain", h), "--force")
+		_, err := h.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
+		s.must(err)
+		s.must(h.command("undrain", h))
+
+		for _, unseen := range [][]*simHost{{h}, s.hosts} {
+			newcomer := &simHost{name: "the next host", addr: s.hosts[len(s.hosts)-1].addr.Next()}
+			s.setFault(hostnettest.DropDatagrams, newcomer, append(unseen, s.members...)...)
+			deaf := s.addMember()
+			time.Sleep(8 * time.Second)
+			for _, err := range []error{s.wait(s.deploy(deaf, goodRelease, Deployment{})), deaf.command("drain", deaf)} {
+				if s.wantError(err, "backhand doctor"); strings.Contains(err.Error(), "--force") {
+					s.errorf("%v is advised to use --force", deaf)
+				}
+			}
+		}
+	})
+}
+
+func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
+	for _, bad := range []release{deadRelease, hangingRelease, brokenAPI} {
+		simulateLayouts(t, string(bad), siteLayout{fronts: 1, members: 3}, func(s *simSite) {
+			if bad == brokenAPI { // the others must be found without any client
+				s.startTraffic(s.fronts[0], "/", "/page", "/api/")
+			}
+			all := s.deployAll(bad, Deployment{Grace: time.Millisecond})
+			s.wantError(s.wait(all...), "the command was not run")
+			s.wantRuns(1, all...)
+			s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})...))
+		})
+	}
+}
+
+// With room for two, an unhealthy member does not fill the farm.
+func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
+	simulateSite(t, siteLayout{members: 3, check: true}, func(s *simSite) {
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
+		next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
+		next.host.waitForStep(rollout.Draining)
+		s.members[0].app.set(deadRelease)
+		next.host.wantFinding(findingDeployment, "failing since its deployment")
+		s.wantRuns(0, next)
+		s.members[0].app.set(goodRelease)
+		s.must(s.wait(next))
+	})
+}
+
+func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
+	simulateSite(t, twoMembers, func(s *simSite) {
+		s.startTraffic(s.fronts[0], "/", "/api/")
+		first := s.deploy(s.members[0], brokenAPI, Deployment{})
+		first.host.waitForStep(rollout.Draining)
+		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour})
+		second.host.wantFinding(findingDeployment, "failing since its deployment")
+		s.must(s.wait(s.deploy(first.host, goodRelease, Deployment{})))
+		s.wantError(s.wait(second), "the deployment failed on www1")
+		s.wantRuns(0, second)
+	})
+}
+
+// A path that fails everywhere, and occasional errors, say nothing about a release.
+func TestUsualErrorsDoNotStopADeployment(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
+		for _, h := range s.members {
+			h.app.set(brokenAPI)
+		}
+		s.startTraffic(s.fronts[0], "/", "/api/")
+		requests := 0
+		s.repeat(50*time.Millisecond, func() {
+			requests++
+			s.visitor.get(s.fronts[0], fmt.Sprintf("/%d/?fail=%v", requests%7, requests%25 == 0))
+		})
+		time.Sleep(10 * time.Second)
+		s.must(s.wait(s.deployAll(brokenAPI, Deployment{})...))
+	})
+}
+
+func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
+	for _, check := range []bool{false, true} {
+		for broken := 1; broken <= 2; broken++ {
+			simulateSite(t, siteLayout{fronts: 1, members: 2, check: check}, func(s *simSite) {
+				s.startTraffic(s.fronts[0], "/")
+				s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})...))
+				for _, h := range s.members[:broken] {
+					h.app.set(deadRelease)
+				}
+				time.Sleep(passiveDetectionTime)
+				ahead := s.deploy(s.members[1], goodRelease, Deployment{})
+				time.Sleep(2 * time.Second)
+				s.must(s.wait(ahead, s.deploy(s.members[0], goodRelease, Deployment{})))
+			})
+		}
+	}
+}
+
+func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {
+	simulateSite(t, twoMembers, func(s *simSite) {
+		h := s.members[0]
+		for range 2 {
+			s.wantError(s.wait(s.deploy(h, deadRelease, Deployment{})), "GET /: 502")
+			h.stop()
+			h.start()
+			time.Sleep(3 * time.Second)
+		}
+		early := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
+		time.Sleep(3 * time.Second)
+		s.must(s.wait(early, s.deploy(h, goodRelease, Deployment{})))
+	})
+}
+
+func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
+	for _, step := range []rollout.Step{rollout.Draining, rollout.Running} {
+		for _, crashes := range []bool{true, false} {
+			simulateSite(t, siteLayout{fronts: 2, members: 1}, func(s *simSite) {
+				h, standby := s.members[0], s.fronts[1]
+				d := s.deploy(h, goodRelease, Deployment{Force: true})
+				if h.waitForStep(step); crashes {
+					standby.crash()
+				} else { // its beats still arrive
+					s.network.SetFault(h.addr, standby.addr, hostnettest.DropDatagrams)
+				}
+				s.waitFor(25*time.Second, "the return", func() bool { return h.agent.State() == node.Up })
+				s.wantServedBy(s.fronts[0], h)
+				switch {
+				case !crashes:
+					h.wantFinding(findingDeployment, "no acknowledgment yet from lb2")
+					s.setFault(hostnettest.None, h, standby)
+				case step == rollout.Draining:
+					h.wantFinding(findingDeployment, "backhand forget lb2")
+					_, err := h.client().Forget(s.ctx, "lb2", "root")
+					s.must(err)
+				}
+				s.must(s.wait(d))
+			})
+		}
+	}
+}
+
+func TestPeersThatShutDownBlockNothing(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 2, members: 3}, func(s *simSite) {
+		s.members[2].stop()
+		s.fronts[1].stop()
+		s.members[0].stop()
+		s.members[0].start()
+		time.Sleep(10 * time.Second)
+		for _, h := range s.members[:2] {
+			s.must(s.wait(s.deploy(h, goodRelease, Deployment{})))
+		}
+	})
+}
+
+// A member that has restarted knows the other side of the partition only from its disk.
+func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
+		s.setFault(hostnettest.DropAll, s.members[2], s.members...)
+		s.members[0].stop()
+		s.members[0].start()
+		time.Sleep(3 * time.Second)
+		s.startTraffic(s.fronts[0], "/")
+		s.network.SetLoss(0.1)
+		all := s.deployAll(goodRelease, Deployment{})
+		s.members[0].wantFinding(findingDeployment, "www1, www2: www3 is silent")
+		s.wantRuns(0, all...)
+		s.setFault(hostnettest.None, s.members[2], s.members...)
+		if s.must(s.wait(all...)); s.failures.Load() > 0 {
+			s.errorf("%d requests failed", s.failures.Load())
+		}
+	})
+}
+
+// The download bypasses the load balancer, as if it came through one of another vendor.
+func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 1, announcing: true}, func(s *simSite) {
+		h := s.members[0]
+		webSocket, err := s.addHost("browser").machine().Dial(s.ctx, new(net.Dialer), "tcp", s.fronts[0].addr.String()+":80")
+		s.must(err)
+		fmt.Fprint(webSocket, "GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+		if line, _ := bufio.NewReader(webSocket).ReadString('\n'); !strings.Contains(line, " 101 ") {
+			s.errorf("the WebSocket gets %q", line)
+		}
+		d := s.deploy(h, goodRelease, Deployment{Force: true})
+		s.repeat(time.Second, func() { _, _ = h.client().Command(s.ctx, Command{}) })
+		if status, _ := s.visitor.get(h, "/download?wait=50s"); status != http.StatusOK {
+			s.errorf("the download ends with %d", status)
+		}
+		h.wantFinding(findingDeployment, "--cut-requests")
+		h.wantFinding(findingDeployment, "backhand drain is waiting")
+		s.must(s.wait(d)) // although the WebSocket is open
+	})
+}

@@ -1,0 +1,318 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"backhand/agent/internal/component"
+	"backhand/agent/internal/rollout"
+)
+
+// release is the behavior of an application. Its web server accepts connections in any case.
+type release string
+
+const (
+	goodRelease    release = "good"
+	deadRelease    release = "dead"       // the web server responds with 502
+	hangingRelease release = "hanging"    // there is no response
+	brokenAPI      release = "broken-api" // only /api/ fails
+	missingAssets  release = "new-assets" // /assets/ is not found, which is no fault
+	installing     release = "installing" // like deadRelease, during a deployment
+)
+
+// simApp is a web server with an application. It responds with the name of its host. The query
+// parameter wait sets the response time, and fail=true causes an error.
+type simApp struct {
+	host *simHost
+	addr string
+
+	mu      sync.Mutex
+	release release
+}
+
+// startApp starts an application on the host's own port 80, or behind its agent.
+func (h *simHost) startApp(behindAgent bool) {
+	h.app = &simApp{host: h, addr: h.addr.String() + ":80", release: goodRelease}
+	if behindAgent {
+		h.app.addr = "127.0.0.1:8080"
+	}
+	h.app.listen()
+}
+
+func (a *simApp) listen() {
+	c, m := a.host.cluster, a.host.machine()
+	ln, err := m.Listen(nil, "tcp", a.addr)
+	c.must(err)
+	server := &http.Server{Handler: a, IdleTimeout: 10 * time.Second}
+	context.AfterFunc(m.ctx, func() { server.Close() })
+	c.tasks.Go(func() { _ = server.Serve(ln) })
+}
+
+func (a *simApp) current() release {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.release
+}
+
+func (a *simApp) set(r release) {
+	a.host.cluster.logf("the application on %v is %s", a.host, r)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.release = r
+}
+
+func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Upgrade") != "" {
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+		_, _ = io.Copy(io.Discard, conn)
+		return
+	}
+	wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
+	for ; wait > 0 && a.current() != installing; wait -= time.Second {
+		time.Sleep(min(wait, time.Second))
+	}
+	switch release := a.current(); {
+	case release == hangingRelease:
+		<-r.Context().Done()
+	case release == deadRelease, release == installing:
+		w.WriteHeader(http.StatusBadGateway)
+	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"), r.URL.Query().Get("fail") == "true":
+		w.WriteHeader(http.StatusInternalServerError)
+	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"):
+		w.WriteHeader(http.StatusNotFound)
+	}
+	fmt.Fprint(w, a.host.name)
+}
+
+// siteLayout describes the hosts of the farm web.
+type siteLayout struct {
+	fronts, members int
+	announcing      bool // the members' agents do not proxy
+	symmetric       bool // the members are load balancers too
+	check           bool // [[serve]] has a health check
+	frontSettings   string
+}
+
+// simSite is a cluster that serves the farm web.
+type simSite struct {
+	*simCluster
+	layout          siteLayout
+	fronts, members []*simHost
+	visitor         *simClient
+	failures        atomic.Int64 // of the requests of startTraffic
+	beforeInstall   func(*simHost, release)
+}
+
+// startSite starts the hosts, and waits until they know each other.
+func (c *simCluster) startSite(l siteLayout) *simSite {
+	s := &simSite{simCluster: c, layout: l, visitor: c.newVisitor(1)}
+	for range l.members {
+		s.addMember()
+	}
+	for range l.fronts {
+		s.addFront()
+	}
+	time.Sleep(7 * time.Second)
+	return s
+}
+
+func (s *simSite) addFront() *simHost {
+	h := s.addAgent(fmt.Sprint("lb", len(s.fronts)+1), routeToWeb+s.layout.frontSettings)
+	s.fronts = append(s.fronts, h)
+	return h
+}
+
+func (s *simSite) addMember() *simHost {
+	h := s.addHost(fmt.Sprint("www", len(s.members)+1))
+	h.startApp(!s.layout.announcing)
+	switch h.announces = s.layout.announcing; {
+	case s.layout.symmetric:
+		h.settings = routeToWeb
+	case !h.announces:
+		h.settings = "clients = false\n"
+	}
+	h.settings += fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = 'http://%s'\n", h.app.addr)
+	if s.layout.check {
+		h.settings += "check = '/health'\n"
+	}
+	h.start()
+	s.members = append(s.members, h)
+	return h
+}
+
+// startTraffic keeps sending requests that a load balancer cannot retry, and counts the failures.
+func (s *simSite) startTraffic(front *simHost, paths ...string) {
+	for _, path := range paths {
+		s.repeat(300*time.Millisecond, func() {
+			status, _ := s.visitor.send(http.MethodPost, fmt.Sprintf("http://%v%s?wait=50ms", front.addr, path))
+			if status != http.StatusOK && s.failures.Add(1) <= 10 {
+				s.logf("a client of %v gets %d for %s", front, status, path)
+			}
+		})
+	}
+}
+
+// wantServedBy waits until a load balancer sends requests to a member.
+func (s *simSite) wantServedBy(front, member *simHost) {
+	s.t.Helper()
+	s.waitFor(25*time.Second, "a response from "+member.name, func() bool {
+		status, body := s.visitor.get(front, "/")
+		return status == http.StatusOK && body == member.name
+	})
+}
+
+// simDeploy is a deploy command in the background.
+type simDeploy struct {
+	host      *simHost
+	interrupt context.CancelFunc
+	ran       atomic.Bool
+	ended     atomic.Bool
+	err       error // valid once ended is set
+}
+
+const installTime = 2 * time.Second
+
+// deploy starts to deploy a release. The zero values in d stand for the command's defaults, except
+// for a shorter health timeout.
+func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
+	s.logf("%v: deploy %s, max-out %d, force %v", h, r, max(d.MaxOut, 1), d.Force)
+	ctx, cancel := context.WithCancel(h.machine().ctx)
+	cmd, client := &simDeploy{host: h, interrupt: cancel}, h.client()
+	d.Grace, d.HealthTimeout = cmp.Or(d.Grace, 5*time.Second), cmp.Or(d.HealthTimeout, 20*time.Second)
+	d.DrainTimeout = cmp.Or(d.DrainTimeout, 10*time.Minute)
+	d.Report = func(line string) { s.logf("%v: deploy: %s", h, line) }
+	d.Run = func(ctx context.Context) error {
+		if cmd.ran.Store(true); s.beforeInstall != nil {
+			s.beforeInstall(h, r)
+		}
+		if h.app.set(installing); !component.Sleep(ctx, installTime) {
+			h.app.set(deadRelease)
+			return ctx.Err()
+		}
+		h.app.set(r)
+		return nil
+	}
+	s.tasks.Go(func() {
+		if cmd.err = client.Deploy(ctx, d); cmd.err != nil {
+			s.logf("%v: deploy exits: %v", h, cmd.err)
+		}
+		cmd.ended.Store(true)
+	})
+	return cmd
+}
+
+func (s *simSite) deployAll(r release, d Deployment) (all []*simDeploy) {
+	for _, h := range s.members {
+		all = append(all, s.deploy(h, r, d))
+	}
+	return all
+}
+
+// wait waits for deploy commands to end, and returns their errors.
+func (s *simSite) wait(all ...*simDeploy) (err error) {
+	s.t.Helper()
+	for _, d := range all {
+		s.waitFor(5*time.Minute, "the end of deploy on "+d.host.name, d.ended.Load)
+		err = errors.Join(err, d.err)
+	}
+	return err
+}
+
+// wantRuns checks how many deploy commands have started to install.
+func (s *simSite) wantRuns(want int, all ...*simDeploy) {
+	s.t.Helper()
+	got := 0
+	for _, d := range all {
+		if d.ran.Load() {
+			got++
+		}
+	}
+	if got != want {
+		s.t.Fatalf("the command ran on %d hosts, want %d", got, want)
+	}
+}
+
+func (h *simHost) step() rollout.Step { return h.agent.commands.deployer.announced.Load().beat.Step }
+
+func (h *simHost) waitForStep(step rollout.Step) {
+	h.cluster.t.Helper()
+	h.cluster.waitFor(time.Minute, fmt.Sprintf("step %d on %v", step, h), func() bool { return h.step() == step })
+}
+
+// command runs drain or undrain on h for the target.
+func (h *simHost) command(action string, target *simHost) error {
+	_, err := h.client().Command(h.machine().ctx, Command{Node: target.name, Do: action})
+	h.cluster.logf("%v: %s %v: error %v", h, action, target, err)
+	return err
+}
+
+// addStaticFarm starts servers without agents, and returns them and their [[farm]].
+func (c *simCluster) addStaticFarm(name string, size int) (servers []*simHost, settings string) {
+	settings = fmt.Sprintf("[[farm]]\nname = %q\n", name)
+	for i := range size {
+		h := c.addHost(fmt.Sprint(name, i+1))
+		h.startApp(false)
+		servers = append(servers, h)
+		settings += fmt.Sprintf("[[farm.member]]\nname = %q\nurl = 'http://%v'\n", h, h.addr)
+	}
+	return servers, settings
+}
+
+// addShop starts the static farms blue, with two servers, and green. It returns the servers of
+// blue, and the settings for a load balancer that splits shopRoute between the farms.
+func (c *simCluster) addShop() (blueServers []*simHost, settings string) {
+	blueServers, blue := c.addStaticFarm("blue", 2)
+	_, green := c.addStaticFarm("green", 1)
+	return blueServers, blue + green + `[athena]
+listen = '127.0.0.1:4446'
+[[route]]
+path = '/blue/'
+farm = 'blue'
+[[route]]
+host = ['www.example']
+path = '/shop/'
+split = { blue = 100, green = 0 }
+`
+}
+
+// addShopHost adds a host name to the route with the split, and reloads.
+func (h *simHost) addShopHost(name string) {
+	h.reload(strings.Replace(h.settings, "host = [", fmt.Sprintf("host = [%q, ", name), 1))
+}
+
+// splitShop sends all clients of the shop to one farm.
+func (h *simHost) splitShop(farm string) error {
+	cmd := SplitCommand{Shares: map[string]string{"blue": "blue=100 green=0", "green": "blue=0 green=100"}[farm]}
+	for _, r := range h.agent.config.Load().Route {
+		if r.Split != nil {
+			cmd.Route = r.ProxyRoute().Label()
+		}
+	}
+	_, err := h.client().Split(h.machine().ctx, cmd)
+	h.cluster.logf("%v: split %s %s: error %v", h, cmd.Route, cmd.Shares, err)
+	return err
+}
+
+// setServer sends the requests of backhand set to the host's Athena API.
+func (h *simHost) setServer(name, state string) error {
+	client := h.cluster.newClientOn(h.machine().Host)
+	for _, endpoint := range []string{"check", "update"} {
+		url := fmt.Sprintf("http://127.0.0.1:4446/athena/%s/phys?h=%s,state=%s", endpoint, name, state)
+		if status, body := client.send(http.MethodGet, url); status != http.StatusOK && status != http.StatusNotFound {
+			h.cluster.logf("%v: set %s %s: %s", h, name, state, strings.TrimSpace(body))
+			return errors.New(body)
+		}
+	}
+	h.cluster.logf("%v: set %s %s", h, name, state)
+	return nil
+}
