@@ -12,7 +12,7 @@ import (
 )
 
 // BuildAgent builds the backhand binary from the tree under test, without the race detector or
-// default.pgo, and returns its path. The binary stays in the user's cache directory, so later
+// release.pgo, and returns its path. The binary stays in the user's cache directory, so later
 // builds are incremental.
 func BuildAgent(t testing.TB) string {
 	t.Helper()
@@ -40,7 +40,7 @@ var cachedBuild = sync.OnceValues(func() (path string, err error) {
 // build builds the binary in dir.
 func build(dir string) (path string, err error) {
 	path = filepath.Join(dir, "backhand")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-pgo=off", "-o", path, "./cmd/backhand")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
 	if cmd.Dir, err = moduleRoot(); err != nil {
 		return "", err
 	}

@@ -36,7 +36,7 @@ func TestReleasedAgentsInOneCluster(t *testing.T) {
 func buildRelease(t *testing.T, version string) string {
 	t.Helper()
 	dir := agenttest.ExtractRelease(t, version)
-	shellIn(t, dir, "CGO_ENABLED=0 go build -buildvcs=false -trimpath ./cmd/backhand")
+	shellIn(t, dir, "CGO_ENABLED=0 go build -buildvcs=false -trimpath -pgo=off ./cmd/backhand")
 	return filepath.Join(dir, "backhand")
 }
 

@@ -21,7 +21,7 @@ func TestReleaseInUse(t *testing.T) {
 	dist := filepath.Join(t.TempDir(), "dist")
 	env := []string{
 		"DIST=" + dist, "ARCHS=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1780000000",
-		"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off",
+		"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off", // ignore the old release's default.pgo
 	}
 	// Build without git in PATH. The script then cannot read a tag, and must take the version from
 	// the source code.

@@ -40,9 +40,11 @@ func findRepoRoot() (string, error) {
 	}
 }
 
-// buildBackhand builds the binary from the repository at root and returns its commit.
+// buildBackhand builds the binary from the repository at root and returns its commit. It uses the
+// release profile, unless flags has -pgo=off.
 func buildBackhand(ctx context.Context, root, to string, progress io.Writer, flags []string) (commit string, err error) {
-	c := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-buildvcs=false", "-o", to}, flags, []string{"./cmd/backhand"})...)
+	args := []string{"build", "-buildvcs=false", "-pgo=" + releaseProfile, "-o", to}
+	c := exec.CommandContext(ctx, "go", slices.Concat(args, flags, []string{"./cmd/backhand"})...)
 	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {

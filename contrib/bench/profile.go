@@ -18,11 +18,14 @@ import (
 )
 
 const (
-	pgoCommand   = "pgo"   // the subcommand that regenerates default.pgo
+	pgoCommand   = "pgo"   // the subcommand that regenerates release.pgo
 	mutexCommand = "mutex" // the subcommand that reports contended locks
 )
 
-// pgoMix lists the tests of each row that default.pgo is made from.
+// releaseProfile is the profile that releases are optimized with, relative to the repository.
+const releaseProfile = "cmd/backhand/release.pgo"
+
+// pgoMix lists the tests of each row that release.pgo is made from.
 var pgoMix = []struct{ row, tests string }{
 	{"four", "k64,nk64,b8k,b30k,b100k,post64k"},
 	{"four-log", "k64"},
@@ -37,7 +40,7 @@ func runPGO(ctx context.Context, args []string, progress io.Writer) error {
 		return err
 	}
 	f := flag.NewFlagSet(pgoCommand, flag.ContinueOnError)
-	output := f.String("o", filepath.Join(root, "cmd/backhand/default.pgo"), "the file to write")
+	output := f.String("o", filepath.Join(root, releaseProfile), "the file to write")
 	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return err
 	}

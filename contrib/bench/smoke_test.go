@@ -26,8 +26,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
-	os.Setenv("GORACE", "atexit_sleep_ms=0")               // by default the race detector sleeps 1 s at each exit
-	os.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -pgo=off") // PGO would recompile every package
+	os.Setenv("GORACE", "atexit_sleep_ms=0") // by default the race detector sleeps 1 s at each exit
 	os.Exit(m.Run())
 }
 

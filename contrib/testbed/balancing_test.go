@@ -192,7 +192,7 @@ func buildPrograms(t *testing.T) (self, agent string) {
 			return
 		}
 		for _, c := range [][]string{{root, "backhand", "./cmd/backhand"}, {".", "testbed", "."}} {
-			cmd := exec.Command("go", "build", "-buildvcs=false", "-pgo=off", "-o", filepath.Join(b.dir, c[1]), c[2])
+			cmd := exec.Command("go", "build", "-buildvcs=false", "-o", filepath.Join(b.dir, c[1]), c[2])
 			cmd.Dir, cmd.Env = c[0], append(os.Environ(), "CGO_ENABLED=0")
 			if out, err := cmd.CombinedOutput(); err != nil {
 				b.err = fmt.Errorf("build %s: %w: %s", c[1], err, out)

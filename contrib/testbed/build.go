@@ -26,7 +26,8 @@ func ensureBinary(ctx context.Context, named, dir string, progress io.Writer) (p
 	}
 	path = filepath.Join(dir, "backhand")
 	fmt.Fprintln(progress, "building ./cmd/backhand in", root)
-	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "./cmd/backhand")
+	c := exec.CommandContext(ctx, "go", "build", "-buildvcs=false",
+		"-pgo=cmd/backhand/release.pgo", "-o", path, "./cmd/backhand")
 	c.Dir, c.Stdout, c.Stderr = root, progress, progress
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := c.Run(); err != nil {
