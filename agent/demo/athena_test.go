@@ -18,6 +18,7 @@ import (
 // The running helper starts a demo cluster that generates no traffic and runs until the test ends.
 func running(t *testing.T) *cluster {
 	c := &cluster{opt: Options{Out: io.Discard, Log: slog.New(slog.DiscardHandler), Version: "test"}, dir: t.TempDir()}
+	c.ports = reservePorts(t)
 	t.Cleanup(c.stopOrigins)
 	if err := c.build(); err != nil {
 		t.Fatal(err)

@@ -48,16 +48,18 @@ const (
 	firstCrashDelay  = 6 * time.Second
 	crashDuration    = 6 * time.Second
 	progressInterval = 2 * time.Second
-	firstPort        = 8080 // first proxy port to try
-	firstAthenaPort  = 4446 // first Athena API port to try
 	maxPortAttempts  = 50
 	minServingNodes  = 3  // the demo fails if fewer nodes served requests
 	minRequests      = 50 // needed before that check applies
 )
 
+// ports holds the port for beats, and the first ports to try for the proxy and the Athena API.
+type ports struct{ gossip, proxy, athena int }
+
 // cluster is the running demo.
 type cluster struct {
 	opt        Options
+	ports      ports
 	dir        string
 	port       string // proxy port of every agent
 	athenaPort string // Athena API port of every agent
@@ -71,14 +73,18 @@ type cluster struct {
 
 // Run runs the demo until ctx is done or opt.For has elapsed. It returns an error unless requests
 // were spread over at least three members.
-func Run(ctx context.Context, opt Options) (err error) {
+func Run(ctx context.Context, opt Options) error {
+	return runOnPorts(ctx, opt, ports{gossip: 4445, proxy: 8080, athena: 4446})
+}
+
+func runOnPorts(ctx context.Context, opt Options, p ports) (err error) {
 	if opt.For > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, opt.For)
 		defer cancel()
 	}
-	c := &cluster{opt: opt}
-	if c.dir, err = os.MkdirTemp("", "backhand-demo-"); err != nil {
+	c := &cluster{opt: opt, ports: p}
+	if c.dir, err = os.MkdirTemp(chooseTempDir(), "backhand-demo-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.dir)
@@ -89,12 +95,22 @@ func Run(ctx context.Context, opt Options) (err error) {
 	return c.run(ctx)
 }
 
+// chooseTempDir returns the temporary directory, or /tmp if the paths of the agents' control
+// sockets would exceed the kernel's limit there.
+func chooseTempDir() string {
+	const maxLen = 107 - len("/backhand-demo-4294967295/www1/"+agent.ControlSocket)
+	if dir, err := filepath.Abs(os.TempDir()); err == nil && len(dir) <= maxLen {
+		return dir
+	}
+	return "/tmp"
+}
+
 // build performs all setup that can fail. It starts only the simulated servers.
 func (c *cluster) build() (err error) {
-	if c.port, err = c.pickPort(firstPort); err != nil {
+	if c.port, err = c.pickPort(c.ports.proxy); err != nil {
 		return err
 	}
-	if c.athenaPort, err = c.pickPort(firstAthenaPort); err != nil {
+	if c.athenaPort, err = c.pickPort(c.ports.athena); err != nil {
 		return err
 	}
 	if err := c.addServers(); err != nil {
@@ -156,7 +172,7 @@ name      = %[1]q
 state_dir = %[5]q
 
 [gossip]
-send   = ["239.255.221.20:4445,0"] # TTL 0: nothing leaves this machine
+send   = ["239.255.221.20:%[9]d,0"] # TTL 0: nothing leaves this machine
 accept = ["127.0.0.0/8"]
 interval = "250ms" # the default of 1s is too slow for sorting by load at this request rate
 
@@ -167,7 +183,8 @@ capacity = %[7]d
 
 [[listen]]
 address = "%[3]s:%[4]s"
-%[8]s`, demoNodes[i].name, cluster, nodeIP(i), c.port, filepath.Join(c.dir, demoNodes[i].name), c.origins[i].addr, originSlots, c.reportsConfig(i))
+%[8]s`, demoNodes[i].name, cluster, nodeIP(i), c.port, filepath.Join(c.dir, demoNodes[i].name), c.origins[i].addr, originSlots, c.reportsConfig(i),
+		c.ports.gossip)
 	if i == 0 {
 		text += `
 [[route]]

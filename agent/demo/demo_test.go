@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/gossip/gossiptest/lab"
 )
 
 // untilServed is an output buffer that stops the demo once the demo has printed which servers
@@ -24,14 +28,25 @@ func (u *untilServed) Write(p []byte) (int, error) {
 	return u.Buffer.Write(p)
 }
 
+// reservePorts returns ports that no other test or running demo uses.
+func reservePorts(t *testing.T) ports {
+	return ports{gossip: int(lab.Port(t)), proxy: int(lab.Port(t)), athena: int(lab.Port(t))}
+}
+
 // TestDemo runs a shortened demo as a new user would, with real sockets and multicast on loopback.
+// Its TMPDIR is too long for a Unix socket.
 func TestDemo(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), strings.Repeat("x", 110))
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("TMPDIR", dir)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	out := untilServed{stop: stop}
-	err := Run(ctx, Options{
+	err := runOnPorts(ctx, Options{
 		For: time.Minute, Rate: 100, Out: &out, Log: slog.New(slog.DiscardHandler), Version: "test",
-	})
+	}, reservePorts(t))
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, &out)
 	}
@@ -80,6 +95,7 @@ func TestCheckResultNeedsThreeNodesAndBothServers(t *testing.T) {
 func TestDemoTakesAnotherPort(t *testing.T) {
 	var out bytes.Buffer
 	c := &cluster{opt: Options{Out: &out}}
+	firstPort := reservePorts(t).proxy
 	first, err := c.pickPort(firstPort)
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +107,7 @@ func TestDemoTakesAnotherPort(t *testing.T) {
 	toy.crash()
 	toy.addr = nodeIP(2) + ":" + first
 	if err := toy.start(); err != nil {
-		t.Skipf("another process took port %s meanwhile: %v", first, err)
+		t.Fatal(err)
 	}
 	defer toy.crash()
 	second, err := c.pickPort(firstPort)
