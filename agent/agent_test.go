@@ -394,7 +394,7 @@ name = "%s"
 address = "%s"
 state_dir = %q
 [gossip]
-send = ["239.255.221.20:4445,0"]
+send = ["{multicast}"]
 accept = ["127.0.0.0/8"]
 interval = "100ms"
 [[listen]]

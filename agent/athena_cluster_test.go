@@ -45,7 +45,7 @@ func startHearing(t *testing.T, cluster, name, text string) *asked {
 	f, engine := prepare(t, ""), freePort(t)
 	f.dir = filepath.Join(t.TempDir(), name)
 	f.write(fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = \"{listen}\"\nstate_dir = %q\n[gossip]\n"+
-		"send = [\"239.255.221.20:4445,0\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = \"{listen}\"\n"+
+		"send = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = \"{listen}\"\n"+
 		"[athena]\nlisten = %q\n%s", cluster, name, f.dir, engine, text))
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)

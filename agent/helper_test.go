@@ -56,14 +56,15 @@ func prepare(t *testing.T, text string) *fixture {
 	return f
 }
 
-// write replaces the configuration file. {listen} is replaced by the agent's address, and {head} by
-// the common settings.
+// write replaces the configuration file. {listen} is replaced by the agent's address, {head} by
+// the common settings, and {multicast} by the test's multicast group.
 func (f *fixture) write(text string) {
 	f.t.Helper()
 	addr := strings.TrimPrefix(f.url, "http://")
 	text = strings.NewReplacer(
 		"{head}", fmt.Sprintf("cluster = \"test\"\n[node]\nname = \"www1\"\naddress = %q\nstate_dir = %q\n[[listen]]\naddress = %q\n", addr, f.dir, addr),
 		"{listen}", addr,
+		"{multicast}", multicastGroup(f.t),
 	).Replace(text)
 	if err := os.WriteFile(f.file, []byte(text), 0o600); err != nil {
 		f.t.Fatal(err)

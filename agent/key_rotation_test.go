@@ -97,7 +97,7 @@ name = "www%d"
 address = "{listen}"
 state_dir = %q
 [gossip]
-send = ["239.255.221.20:4445,0"]
+send = ["{multicast}"]
 accept = ["127.0.0.0/8"]
 interval = "1s"
 %s`, c.name, i+1, f.dir, rest))

@@ -227,7 +227,7 @@ func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
 	cluster := "test-" + node.NewID().Short()
 	gossip := func(name, addr, rest string) string {
 		return fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = %q\nstate_dir = %q\n[gossip]\n"+
-			"send = [\"239.255.221.20:4445,0\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = %[3]q\n%[5]s",
+			"send = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = %[3]q\n%[5]s",
 			cluster, name, addr, filepath.Join(t.TempDir(), name), rest)
 	}
 	o := origin(t, "o1")

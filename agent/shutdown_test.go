@@ -9,7 +9,7 @@ import (
 // is separate, because they send new requests until then.
 func TestLeaveDelayIsIndependentOfDrainTimeout(t *testing.T) {
 	t.Parallel()
-	f := start(t, "{head}\n[proxy]\ndrain = \"0s\"\n[gossip]\nsend = [\"239.255.221.20:4445,0\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"500ms\"\n", Options{})
+	f := start(t, "{head}\n[proxy]\ndrain = \"0s\"\n[gossip]\nsend = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"500ms\"\n", Options{})
 	begun := time.Now()
 	f.stop()
 	if err := f.ended(); err != nil {

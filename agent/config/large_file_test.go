@@ -26,6 +26,7 @@ func parseOnHost(t *testing.T, text string) (*Config, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	env.Writable = func(string) error { return nil } // the default state_dir needs root
 	env.LookupEnv = func(string) (string, bool) { return "a-secret-value", true }
 	return Parse("f", []byte("cluster = 'c'\n"+text), env, candidacy.Builtin())
 }

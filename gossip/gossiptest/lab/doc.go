@@ -11,4 +11,6 @@
 // and one at a time per machine ([Lock]). A lab is removed when its test ends, even by a crash.
 //
 // All hosts share the machine's CPUs and load average, so measurements depend on its current load.
+//
+// Importing the package replaces a TMPDIR that is too long for Unix sockets with /tmp.
 package lab

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	_ "backhand/gossip/gossiptest/lab" // keeps t.TempDir short enough for a socket
 )
 
 func TestDialUnixWaitsOnFullBacklog(t *testing.T) {
