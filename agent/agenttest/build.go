@@ -16,6 +16,7 @@ import (
 // builds are incremental.
 func BuildAgent(t testing.TB) string {
 	t.Helper()
+	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	path, err := cachedBuild()
 	if path == "" && err == nil {
 		path, err = build(t.TempDir())
@@ -44,7 +45,11 @@ func build(dir string) (path string, err error) {
 	if cmd.Dir, err = moduleRoot(); err != nil {
 		return "", err
 	}
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	// The full suite tests a static binary, like a release. Otherwise the build keeps the settings
+	// of go test, so that it reuses the compiled packages.
+	if os.Getenv("BACKHAND_TEST") == "all" {
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w:\n%s", err, out)
 	}
@@ -81,7 +86,7 @@ func buildDir() (string, error) {
 const Released = "c1fec99"
 
 // releaseCommits maps the releases that tests build to their commits.
-var releaseCommits = map[string]string{"1.0": Released, "1.2": "f3a0823"}
+var releaseCommits = map[string]string{"1.0": Released, "1.1": "3817d67", "1.2": "f3a0823", "1.3": "8c3fa37"}
 
 // ExtractRelease writes the source of a release, such as "1.2", to a temporary directory and
 // returns its path.

@@ -27,17 +27,11 @@ import (
 // other drains.
 func TestReleasedAgentsInOneCluster(t *testing.T) {
 	lab.Need(t)
-	t.Run("1.0", func(t *testing.T) { checkMixedCluster(t, agenttest.BuildReleased(t), "an unknown version") })
-	t.Run("1.2", func(t *testing.T) { checkMixedCluster(t, buildRelease(t, "1.2"), "(devel)") })
-}
-
-// buildRelease returns the path of a binary built from a release. With -trimpath, the build cache
-// is valid in any directory.
-func buildRelease(t *testing.T, version string) string {
-	t.Helper()
-	dir := agenttest.ExtractRelease(t, version)
-	shellIn(t, dir, "CGO_ENABLED=0 go build -buildvcs=false -trimpath -pgo=off ./cmd/backhand")
-	return filepath.Join(dir, "backhand")
+	for _, r := range []struct{ version, shownAs string }{
+		{"1.0", "an unknown version"}, {"1.2", "(devel)"}, {"1.3", "v1.3.0"},
+	} {
+		t.Run(r.version, func(t *testing.T) { checkMixedCluster(t, buildRelease(t, r.version), r.shownAs) })
+	}
 }
 
 // checkMixedCluster runs the binary of an earlier release in a cluster with the current one.
@@ -63,7 +57,9 @@ func checkMixedCluster(t *testing.T, released, shownAs string) {
 				member.orders(t, "undrain")
 				front.sees(t, member.name, status.Up)
 			}
-			checkVersionFinding(t, now, shownAs)
+			if shownAs != "v"+release { // equal until the next release gets its number
+				checkVersionFinding(t, now, shownAs)
+			}
 			now.hasRulesFor(t, old.name)
 			if gossip == "" {
 				now.getsKeysAlone(t, keys, old.name)
@@ -220,8 +216,8 @@ func checkVersionFinding(t *testing.T, current *versioned, other string) {
 }
 
 // checkSplitIsIgnored runs "backhand split" on the current agent while the cluster has an older
-// agent without that feature. The output must name the older agent, which must not count the
-// resulting gossip messages as malformed.
+// agent without that feature or route. The output must name the older agent, which must not count
+// the resulting gossip messages as malformed.
 func checkSplitIsIgnored(t *testing.T, current, released *versioned) {
 	t.Helper()
 	text, err := os.ReadFile(current.file)

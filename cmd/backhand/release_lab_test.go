@@ -13,7 +13,7 @@ import (
 )
 
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
-// built image, and upgrades a host from the previous release.
+// built image, and upgrades hosts from earlier releases.
 func TestReleaseInUse(t *testing.T) {
 	lab.Need(t, "root", "ip", "curl", "nginx", "python3", "rpmbuild",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
@@ -29,13 +29,19 @@ func TestReleaseInUse(t *testing.T) {
 	if !strings.Contains(out, "skipping the rpm") || !strings.Contains(out, " backhand_"+release+"_") {
 		t.Fatalf("want a deb of version %s, and no rpm:\n%s", release, out)
 	}
+	upgradeFrom := func(t *testing.T, version string) {
+		// The suffix tells the packages apart while the source still has the old release's number.
+		old, debs := version+".0~old", filepath.Join(t.TempDir(), "dist")
+		shellIn(t, agenttest.ExtractRelease(t, version),
+			`contrib/package/build "$OLD" "$DEBS/old"; cp "$DIST"/*.deb "$DEBS"`,
+			append([]string{"OLD=" + old, "DEBS=" + debs}, env...)...)
+		onScratchHost(t, "upgrade.sh", "BRING="+debs, "OLD_VERSION=v"+old, "VERSION=v"+release)
+	}
 	sideBySide(t, map[string]func(*testing.T){
-		"Compose":    func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
-		"Kubernetes": func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
-		"upgrade": func(t *testing.T) {
-			shellIn(t, agenttest.ExtractRelease(t, "1.2"), `contrib/package/build 1.2.0 "$DIST/old"`, env...)
-			onScratchHost(t, "upgrade.sh", "BRING="+dist, "VERSION=v"+release)
-		},
+		"Compose":          func(t *testing.T) { runWithPodman(t, "compose.sh", dist) },
+		"Kubernetes":       func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
+		"upgrade from 1.2": func(t *testing.T) { upgradeFrom(t, "1.2") },
+		"upgrade from 1.3": func(t *testing.T) { upgradeFrom(t, "1.3") },
 	})
 }
 

@@ -1,8 +1,8 @@
-# Upgrades the deb of release 1.2 in dist/old to the one in dist, under load. Another agent of the
-# cluster stays at 1.2.
+# Upgrades the deb of $OLD_VERSION in dist/old to the one in dist, under load. Another agent of the
+# cluster stays at the old version.
 dpkg() { command dpkg --no-triggers "$@"; }
 dpkg -i dist/old/*.deb
-cp /usr/bin/backhand backhand-1.2
+cp /usr/bin/backhand backhand-old
 touch unprivileged
 backhand keygen /etc/backhand/keys
 chgrp backhand-keys /etc/backhand/keys
@@ -60,7 +60,7 @@ path  = "/"
 farm  = "web"
 chain = ["byAge", "bySession", "byRandom", "addSession"]
 END
-./backhand-1.2 run -c peer.toml >peer.log 2>&1 &
+./backhand-old run -c peer.toml >peer.log 2>&1 &
 systemctl enable --now backhand.service
 trap '[ $? = 0 ] || tail -n 30 agent.log peer.log' EXIT
 
@@ -105,7 +105,7 @@ soon test -e downloading
 exits 0 dpkg -i dist/*.deb
 said '^upgraded'
 shows "front $VERSION" 'name version'
-shows 'peer v1.2.0' 'name version'
+shows "peer $OLD_VERSION" 'name version'
 soon shows "front $VERSION" 'name version' -c peer.toml
 check_state
 has_lines() { [ "$(wc -l <"$2")" -ge "$1" ]; }
