@@ -207,6 +207,7 @@ func TestH2spec(t *testing.T) {
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		t.Skip("h2spec may have to be downloaded and built: set BACKHAND_TEST=all")
 	}
+	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	server := serverAt(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, _ = io.Copy(io.Discard, req.Body)
 		_, _ = io.WriteString(w, "hello")

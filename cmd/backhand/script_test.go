@@ -39,6 +39,7 @@ func (w waiting) Run() int {
 // TestScripts runs the commands as a user would and checks their output. Each file in
 // testdata/script is one scenario.
 func TestScripts(t *testing.T) {
+	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,

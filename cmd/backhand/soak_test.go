@@ -220,6 +220,7 @@ func (c *soakCluster) checkFlat(baseline []soakUsage) (usage []soakUsage) {
 func TestSoak(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
+	t.Attr("rerun", "never") // a rare wrong response is what this test looks for
 	c, load := startSoakCluster(t)
 	defer c.explainFailure()
 	rounds := max(8, int(*soakDuration/(20*time.Second)))

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	os.Setenv("GORACE", "atexit_sleep_ms=0") // by default the race detector sleeps 1 s at each exit
+	os.Setenv("TMPDIR", "/tmp")              // short enough for the agents' Unix sockets
 	os.Exit(m.Run())
 }
 
@@ -55,6 +56,7 @@ func origin(body string, addrs []string) error {
 // written in Go and serves only the small response bodies.
 func newTestBench(t *testing.T, args ...string) *bench {
 	t.Helper()
+	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	opt, _, err := parseFlags(append([]string{"-tests", "k64,browser,h3", "-reps", "1", "-secs", "0.4"}, args...), io.Discard)
 	if err != nil {
 		t.Fatal(err)

@@ -175,6 +175,7 @@ var programsBuilt struct {
 }
 
 func TestMain(m *testing.M) {
+	os.Setenv("TMPDIR", "/tmp") // short enough for the agents' Unix sockets
 	code := m.Run()
 	_ = os.RemoveAll(programsBuilt.dir)
 	os.Exit(code)
@@ -182,6 +183,7 @@ func TestMain(m *testing.M) {
 
 func buildPrograms(t *testing.T) (self, agent string) {
 	t.Helper()
+	t.Attr("rerun", "once") // uses real processes; see contrib/tools/rerun
 	b := &programsBuilt
 	b.Do(func() {
 		if b.dir, b.err = os.MkdirTemp("", "backhand-testbed-test-"); b.err != nil {

@@ -37,6 +37,7 @@ const (
 // before cleanup and would kill the process.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
+	allowRerun(t)
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	p.out.written = make(chan struct{})
 	cmd.Stdout, cmd.Stderr = &p.out, &p.out

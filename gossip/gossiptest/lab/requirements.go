@@ -66,6 +66,9 @@ func requirements() []requirement {
 func Need(t testing.TB, names ...string) {
 	t.Helper()
 	checkRequirements(t, requirements(), names...)
+	if len(names) > 0 {
+		allowRerun(t)
+	}
 }
 
 func checkRequirements(t testing.TB, known []requirement, names ...string) {
