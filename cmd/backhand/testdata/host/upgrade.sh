@@ -85,7 +85,7 @@ check_state() {
 	state | diff before - && [ "$(get -b cookies "$url/?[1-10]" | sort -u)" = 8081 ]
 }
 check_state
-md5sum /etc/backhand/* >files
+find /etc/backhand -type f -exec md5sum {} + >files
 
 : Clients use old and new connections during the upgrade, and one is in the middle of a download.
 clients=()
