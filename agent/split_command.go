@@ -60,22 +60,30 @@ const (
 type splitQuery struct {
 	Route   string              `json:"route"`             // "" for all
 	Changes []replicated.Record `json:"changes,omitempty"` // to apply first
+	// UsedFor is a split that has the name Route on some load balancer; see releaseName.
+	UsedFor proxy.Split `json:"used_for,omitempty"`
 }
 
 type splitAnswer struct {
-	Farms  []string               `json:"farms"`  // of all its routes
-	Splits map[string]proxy.Split `json:"splits"` // in the file, for all routes
+	Farms  []string               `json:"farms"`                  // of all its routes
+	Splits map[string]proxy.Split `json:"splits"`                 // in the file, for all routes
+	Former map[string][]string    `json:"former_names,omitempty"` // of all renamed routes
 	// These cover only the routes of the query.
 	HasRoute bool                      `json:"has_route"` // with or without a split
 	Empty    []string                  `json:"empty"`     // the farms without an available member
 	Entries  []replicated.Record       `json:"entries"`
 	Traffic  map[string][]node.Traffic `json:"traffic"`
+	Applied  map[string]proxy.Split    `json:"applied,omitempty"` // overrides in effect; not sent by 1.3
 }
 
 func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
+	if q.UsedFor != nil {
+		s.releaseName(q.Route, q.UsedFor)
+	}
 	if err := s.table.Merge(q.Changes...); err != nil {
 		return splitAnswer{}, err
 	}
+	s.storeCopies()
 	cfg, now := s.agent.config.Load(), time.Now()
 	out := splitAnswer{Splits: map[string]proxy.Split{}, Traffic: map[string][]node.Traffic{}}
 	for _, r := range cfg.Route {
@@ -94,9 +102,20 @@ func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
 	if q.Route == "" {
 		selected = slices.Collect(maps.Keys(out.Splits))
 	}
+	out.Former, out.Applied = map[string][]string{}, map[string]proxy.Split{}
+	for _, r := range s.copyRoutes() {
+		if len(r.Former) > 0 && out.Splits[r.Name] != nil {
+			out.Former[r.Name] = r.Former
+		}
+	}
 	for _, label := range selected {
-		if e, ok := s.table.Get(label); ok {
-			out.Entries = append(out.Entries, e.Record(now))
+		for _, name := range append([]string{label}, out.Former[label]...) {
+			if e, ok := s.table.Get(name); ok {
+				out.Entries = append(out.Entries, e.Record(now))
+			}
+		}
+		if o := s.override(label); o != nil && out.Splits[label].Allows(o.Shares) {
+			out.Applied[label] = o.Shares
 		}
 		if out.Splits[label] != nil {
 			out.Traffic[label] = s.agent.metrics.RouteTraffic(label, now)
@@ -159,7 +178,7 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 	}
 	shares, _ := proxy.ParseSplit(c.Shares) // nil for a query or a reset
 	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
-	responses := s.askAll(ctx, splitQuery{Route: c.Route}, confirms)
+	responses := s.askUnderAllNames(ctx, splitQuery{Route: c.Route}, confirms)
 	if err := s.checkCommand(c.Route, shares, responses); err != nil {
 		return nil, err
 	}
@@ -173,7 +192,7 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 		if err != nil {
 			return nil, fmt.Errorf("cannot store the shares: %w", err)
 		}
-		responses = s.askAll(ctx, splitQuery{c.Route, []replicated.Record{e.Record(time.Now())}}, nil)
+		responses = s.askUnderAllNames(ctx, splitQuery{Route: c.Route, Changes: []replicated.Record{e.Record(time.Now())}}, nil)
 		if latest, _ := s.table.Get(c.Route); latest.Version == e.Version {
 			break
 		}
@@ -202,6 +221,9 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 		if r.err != nil {
 			failures = append(failures, fmt.Sprintf("%s (%v)", r.node.Name, r.err))
 		}
+	}
+	if name := newNameOf(route, responses); name != "" {
+		return fmt.Errorf("route %q is now named %q: use that name", route, name)
 	}
 	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.override(route) != nil {
 		return nil // an override can outlive its route

@@ -2,9 +2,11 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +22,8 @@ import (
 const (
 	findingSplit = "split"
 
-	splitsFile        = "splits" // in state_dir, and the channel message type of the table
+	splitsFile        = "splits"       // in state_dir, and the channel message type of the table
+	splitRoutesFile   = "split_routes" // in state_dir
 	splitsTableID     = 1
 	maxSplitOverrides = 4096 // routes
 )
@@ -33,6 +36,11 @@ type splitOverrides struct {
 	agent   *Agent
 	table   *sharedTable
 	byRoute atomic.Pointer[map[string]*proxy.SplitOverride]
+
+	mu          sync.Mutex // guards the fields below; follows the table's lock
+	routes      []*trackedRoute
+	savedRoutes string              // the contents of splitRoutesFile
+	copies      []replicated.Record // entries that the table lacks; see storeCopies
 }
 
 // initSplits loads the overrides and registers the handlers for other agents.
@@ -41,6 +49,7 @@ func (a *Agent) initSplits() {
 	s.table = a.openSharedTable(splitsFile, replicated.Config{
 		ID: splitsTableID, MaxEntries: maxSplitOverrides, Changed: s.applyChanges,
 	})
+	s.loadRoutes()
 	s.publish()
 	channel.Handle(a.channel, splitMessage, allowAnyNode,
 		func(_ *node.Node, q splitQuery) (splitAnswer, error) { return s.answer(q) })
@@ -52,17 +61,107 @@ func (s *splitOverrides) override(route string) *proxy.SplitOverride {
 	return (*s.byRoute.Load())[route]
 }
 
-// publish makes the table's entries available to requests. It skips values from a later version
-// that this one cannot read.
+// loadRoutes reads the routes of the last run, because the file may have been edited since.
+func (s *splitOverrides) loadRoutes() {
+	state := s.agent.state
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	routes, _ := readState(state, splitRoutesFile, parseJSON[[]trackedRoute], s.agent.log)
+	for i := range routes {
+		s.routes = append(s.routes, &routes[i])
+	}
+	s.savedRoutes = formatTrackedRoutes(s.routes)
+}
+
+func formatTrackedRoutes(routes []*trackedRoute) string {
+	text, _ := json.Marshal(routes) // strings and integers cannot fail
+	return string(text)
+}
+
+func (s *splitOverrides) copyRoutes() (routes []*trackedRoute) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.routes {
+		c := *r
+		c.Former = slices.Clone(r.Former)
+		routes = append(routes, &c)
+	}
+	return routes
+}
+
+func (s *splitOverrides) entries() splitEntries {
+	entries, now := splitEntries{}, time.Now()
+	for e := range s.table.All {
+		if !e.IsSet(now) {
+			e.Value = ""
+		}
+		entries[e.Key] = e.Record(now)
+	}
+	return entries
+}
+
+// trackRoutes passes the overrides on to the routes of cfg. It must precede their first request.
+func (s *splitOverrides) trackRoutes(cfg *config.Config) {
+	var warnings []string
+	s.mu.Lock()
+	s.routes, warnings = splitState{s.routes, s.entries()}.applyConfig(cfg)
+	s.mu.Unlock()
+	s.publish()
+	s.storeCopies()
+	for _, text := range warnings {
+		s.agent.log.Warn(text)
+		s.agent.metrics.History().Add(status.Event{State: "split", Why: cfg.Hide(text)})
+	}
+}
+
+// releaseName makes routes forget a former name that another site uses for the given split.
+func (s *splitOverrides) releaseName(name string, usedFor proxy.Split) {
+	s.mu.Lock()
+	for _, r := range s.routes {
+		if !isSameSite(r.File, usedFor) {
+			r.Former = slices.DeleteFunc(r.Former, func(former string) bool { return former == name })
+		}
+	}
+	s.mu.Unlock()
+	s.publish()
+}
+
+// publish makes the overrides available to requests, and saves the routes. It skips values from a
+// later version that this one cannot read.
 func (s *splitOverrides) publish() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entries := s.entries()
+	s.copies = nil
+	for _, r := range s.routes {
+		s.copies = append(s.copies, r.resolve(entries)...)
+		if r.Applied.Counter != 0 {
+			entries[r.Name] = r.Applied
+		}
+	}
 	all := map[string]*proxy.SplitOverride{}
-	for _, e := range s.table.List(time.Now()) {
-		if shares, err := proxy.ParseSplit(e.Value); err == nil {
-			all[e.Key] = &proxy.SplitOverride{Shares: shares, By: node.Printable(e.By)}
+	for name, e := range entries {
+		if shares := sharesIn(e); shares != nil {
+			all[name] = &proxy.SplitOverride{Shares: shares, By: node.Printable(e.By)}
 		}
 	}
 	s.byRoute.Store(&all)
+	if text := formatTrackedRoutes(s.routes); text != s.savedRoutes {
+		s.savedRoutes = text
+		s.agent.state.save(splitRoutesFile, text)
+	}
 }
+
+// storeCopies updates the entries for the other names of renamed routes. publish cannot, because it
+// runs during changes of the table.
+func (s *splitOverrides) storeCopies() {
+	s.mu.Lock()
+	copies := s.copies
+	s.mu.Unlock()
+	_ = s.table.Merge(copies...) // Repair tries again
+}
+
+func (s *splitOverrides) Repair(*component.Group) { s.storeCopies() }
 
 func (s *splitOverrides) applyChanges(changed []replicated.Entry) {
 	s.publish()
@@ -130,9 +229,12 @@ func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, err
 	return component.Change{Commit: func(*component.Group) {
 		if old != nil {
 			s.reportMaskedChanges(old, cfg)
-		} else if s.agent.handover == nil && len(splitRoutes(cfg)) > 0 {
+			return
+		}
+		if s.agent.handover == nil && len(splitRoutes(cfg)) > 0 {
 			s.table.catchUp(s.agent.runCtx)
 		}
+		s.trackRoutes(cfg)
 	}}, nil
 }
 
@@ -141,7 +243,8 @@ func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, err
 func (s *splitOverrides) reportMaskedChanges(old, cfg *config.Config) {
 	before := splitRoutes(old)
 	for label, r := range splitRoutes(cfg) {
-		if shares, o := s.sharesOf(r); o != nil && !maps.Equal(before[label].Split, r.Split) && !maps.Equal(shares, r.Split) {
+		if shares, o := s.sharesOf(r); o != nil && before[label].Split != nil &&
+			!maps.Equal(before[label].Split, r.Split) && !maps.Equal(shares, r.Split) {
 			text := fmt.Sprintf("route %s keeps %v until backhand split --reset; the file now has %v",
 				label, shares, r.Split)
 			s.agent.log.Warn(text)
@@ -156,11 +259,13 @@ func (s *splitOverrides) Run(ctx context.Context) { s.table.replicate(ctx) }
 func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
 	routes := splitRoutes(s.agent.config.Load())
 	for _, label := range slices.Sorted(maps.Keys(routes)) {
-		if o, file := s.override(label), routes[label].Split; o != nil && !file.Allows(o.Shares) {
+		e, _ := s.table.Get(label)
+		if shares, file := sharesIn(e.Record(now)), routes[label].Split; shares != nil && !file.Allows(shares) {
 			info.Findings = append(info.Findings, newFinding(findingSplit,
 				fmt.Sprintf("route %s ignores %v, set by %s, because it names a farm that is not in "+
-					"the file's split, %v", label, o.Shares, o.By, file),
-				"add the farm to route.split and reload, or run backhand split --reset"))
+					"the file's split, %v", label, shares, node.Printable(e.By), file),
+				"add the farm to route.split and reload, or run backhand split --reset; if the "+
+					"shares are for another site, give this route a name of its own"))
 		}
 	}
 	if f := s.table.lastingFailure(now); f != nil && len(routes) > 0 {

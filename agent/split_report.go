@@ -48,6 +48,7 @@ func (s *splitOverrides) buildReports(route string, responses []splitResponse) (
 		for _, r := range responses {
 			routes = slices.AppendSeq(routes, maps.Keys(r.Splits))
 		}
+		routes = slices.DeleteFunc(routes, func(name string) bool { return newNameOf(name, responses) != "" })
 		slices.Sort(routes)
 	}
 	for _, route := range slices.Compact(routes) {
@@ -92,7 +93,10 @@ func describeSplitNode(route string, latest replicated.Entry, r splitResponse) S
 	case file.Allows(override):
 		n.Shares = overriddenShares(file, override)
 	case override != nil:
-		n.Problem = fmt.Sprintf("its file lists other farms, so it keeps %v", file)
+		if kept := r.Applied[route]; kept != nil {
+			n.Shares = overriddenShares(file, kept)
+		}
+		n.Problem = fmt.Sprintf("its file lists other farms, so it keeps %v", n.Shares)
 	}
 	if n.Problem == "" && value != latest.Value {
 		n.Problem = fmt.Sprintf("it has not received the latest change, and uses %v", n.Shares)

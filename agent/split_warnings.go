@@ -1,0 +1,112 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/replicated"
+	"backhand/proxy"
+	"backhand/status"
+)
+
+// splitState lets a command predict the effect of a reload on the overrides.
+type splitState struct {
+	Routes  []*trackedRoute `json:"routes"`
+	Entries splitEntries    `json:"entries"`
+}
+
+func (s *splitOverrides) serveState(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, splitState{s.copyRoutes(), s.entries()})
+}
+
+// splitWarnings describes the overrides that reloading cfg would end or apply to another route.
+func (c *Client) splitWarnings(ctx context.Context, cfg *config.Config, view *status.View) []string {
+	if view.Cluster != cfg.Cluster {
+		return nil
+	}
+	var state splitState
+	if err := c.call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
+		if legacySplitWarnings(cfg, view, nil) == nil {
+			return nil
+		}
+		stored, _ := c.Split(ctx, SplitCommand{}) // without it, the warnings stand
+		return legacySplitWarnings(cfg, view, stored)
+	}
+	_, warnings := state.applyConfig(cfg)
+	return warnings
+}
+
+// legacySplitWarnings is for an agent of release 1.3, which recognizes routes only by name.
+// A newer agent may already have stored the override under the new name.
+func legacySplitWarnings(cfg *config.Config, view *status.View, stored []SplitReport) (warnings []string) {
+	files := map[string]proxy.Split{}
+	for name, r := range splitRoutes(cfg) {
+		files[name], files[cfg.Hide(name)] = r.Split, r.Split
+	}
+	for _, r := range view.Routes {
+		s := r.Split
+		isCopy := func(o SplitReport) bool {
+			isNew := !slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Name == o.Route })
+			return isNew && files[o.Route].Allows(o.Override) && maps.Equal(overriddenShares(s.Shares, o.Override), s.Shares)
+		}
+		if s != nil && s.Overridden && !files[r.Name].Allows(s.Shares) && !slices.ContainsFunc(stored, isCopy) {
+			e := replicated.Record{Value: proxy.Split(s.Shares).String(), By: s.By}
+			warnings = append(warnings, lostOverrideWarning(cfg, r.Name, e))
+		}
+	}
+	return warnings
+}
+
+// applyConfig returns the routes of cfg with their overrides, and warnings about the routes that
+// lose an override or get that of another route.
+func (s splitState) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings []string) {
+	routes = newTrackedRoutes(cfg)
+	successors, predecessors := inheritOverrides(s.Routes, routes), map[*trackedRoute]*trackedRoute{}
+	for _, r := range routes {
+		r.resolve(s.Entries)
+	}
+	for _, old := range s.Routes {
+		r, shares := successors[old], sharesIn(old.Applied)
+		predecessors[r] = old
+		sendsAllToFarm := func(r config.Route) bool {
+			return r.Split == nil && shares[r.Farm] == 100 && r.ProxyRoute().Label() == old.Name
+		}
+		if shares != nil && (r == nil || !r.usesShares(shares)) && !slices.ContainsFunc(cfg.Route, sendsAllToFarm) {
+			warnings = append(warnings, lostOverrideWarning(cfg, old.Name, old.Applied))
+		}
+	}
+	owners := map[string]*trackedRoute{}
+	for _, old := range s.Routes {
+		for _, name := range append([]string{old.Name}, old.Former...) {
+			owners[name] = old
+		}
+	}
+	for _, r := range routes {
+		old, shares := predecessors[r], sharesIn(r.Applied)
+		reusesName := old == nil && owners[r.Name] != nil
+		if shares != nil && (reusesName || old != nil && old.Name != r.Name && !old.usesShares(shares)) {
+			warnings = append(warnings, fmt.Sprintf("%s: route %s gets the shares %v, which were set "+
+				"for another route with that name: give it a name of its own", cfg.Path, r.Name, shares))
+		}
+	}
+	return routes, warnings
+}
+
+// usesShares reports whether the given shares are in effect, from an override or from the file.
+func (r *trackedRoute) usesShares(shares proxy.Split) bool {
+	current := sharesIn(r.Applied)
+	if current == nil {
+		current = r.File
+	}
+	return !slices.ContainsFunc(shares.Farms(), func(farm string) bool { return shares[farm] != current[farm] })
+}
+
+func lostOverrideWarning(cfg *config.Config, route string, e replicated.Record) string {
+	return fmt.Sprintf("%s: route %s loses the shares %v, set by %q with backhand split: to keep them, "+
+		"give the route name = %[2]q and keep their farms in its split; to drop them, run "+
+		"backhand split %[2]q --reset", cfg.Path, route, sharesIn(e), e.By)
+}
