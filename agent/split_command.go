@@ -23,7 +23,7 @@ type SplitCommand struct {
 	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
 	Reset  bool   `json:"reset"`
 	User   string `json:"user"`
-	Force  bool   `json:"force"` // apply shares even if none of their farms has a member
+	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
 }
 
 func (c SplitCommand) isQuery() bool { return c.Shares == "" && !c.Reset }
@@ -183,6 +183,10 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 		return nil, err
 	}
 	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force {
+		return nil, err
+	}
+	stored := sharesIn(s.entries()[c.Route])
+	if err := checkOtherSites(c.Route, shares, stored, s.agent.state.id, responses); err != nil && !c.Force && !c.isQuery() {
 		return nil, err
 	}
 	by := formatActor(c.User, s.agent.config.Load().Node.Name)

@@ -28,7 +28,7 @@ func splitCommand() *cli.Command {
 		Flags: agentClientFlags(
 			&cli.BoolFlag{Name: "reset", Usage: "return to the shares in the configuration files"},
 			&cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the shares"},
-			&cli.BoolFlag{Name: "force", Usage: "apply the shares even if their farms have no available member"},
+			&cli.BoolFlag{Name: "force", Usage: "apply the shares even if their farms have no available member, or another site is affected"},
 			jsonFlag(),
 		),
 		Action: withArgs(0, math.MaxInt, runSplit),
