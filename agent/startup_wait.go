@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -10,12 +11,14 @@ import (
 	"backhand/gossip/node"
 )
 
-// A starting agent serves requests once it knows a peer and has found no new one for a quiet
-// period. It waits at most one beat interval plus jitter, and never more than maxDiscoveryWait.
+// A starting agent serves requests once it knows a peer and has learned of no new peer or state of
+// a physical for a quiet period. It waits at most one beat interval plus jitter, and never more
+// than maxDiscoveryWait.
 const (
 	discoveryQuietPeriod  = 300 * time.Millisecond
 	maxDiscoveryWait      = 2 * time.Second
 	discoveryPollInterval = 20 * time.Millisecond
+	stateRequestInterval  = 40 * time.Millisecond // repeats make up for loss
 )
 
 // startupGate is the component that delays all later components until the cluster is known.
@@ -48,10 +51,19 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 	start := time.Now()
 	limit := min(max(cfg.Gossip.Interval*11/10, interop.HeartbeatWait(cfg)), maxDiscoveryWait)
 	known, since := 0, start
+	var request []byte
+	var requested time.Time
 	for ctx.Err() == nil {
 		now := time.Now()
 		if n := a.gossip.Known() + s.countHeartbeatHosts(now); n != known {
 			known, since = n, now
+		}
+		if known > 0 && len(cfg.Route) > 0 && !a.opt.Announce && now.Sub(requested) >= stateRequestInterval {
+			if next := a.farmStore.StateRequest(); !bytes.Equal(next, request) {
+				request, since = next, now
+			}
+			requested = now
+			_ = a.gossip.Tell(request) // gossip reports send errors as a finding
 		}
 		if now.Sub(start) >= limit || known > 0 && now.Sub(since) >= discoveryQuietPeriod {
 			a.waitForSnapshot() // on a busy host the snapshot may lag

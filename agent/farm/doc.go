@@ -30,7 +30,7 @@
 // beats. A change is sent once, within 50 ms, and repeats make up for loss. Each agent repeats all
 // states that it knows, round-robin, every ten seconds but at no more than 20 notes per second.
 // Large clusters slow down to 200 repeats per second in total, and with unicast an agent sends at
-// most 512 datagrams per second.
+// most 512 datagrams per second. A starting agent asks for all states ([Store.StateRequest]).
 //
 // The agent that statistics were pushed to repeats them at the same rate for an hour, unless they
 // are pushed more often anyway. Otherwise one lost datagram could put out a physical that is

@@ -24,11 +24,13 @@ const MaxNote = 1024
 //	state       flags, counter (8), node ID (16), age in ms (8), name, reason, author
 //	statistics  age of the last update in ms (4), physical name, count (1),
 //	            then for each: name, value (8), age in ms (4)
+//	request     digest of the sender's states (8)
 const (
 	noteVersion = 1
 
-	stateRecordType = 1
-	statsRecordType = 2
+	stateRecordType   = 1
+	statsRecordType   = 2
+	requestRecordType = 3
 
 	farmFlag     = 1 // a farm, not a physical
 	upDownFlag   = 2 // the up/down axis, not on/off/drain
@@ -45,8 +47,9 @@ const (
 
 // note is a decoded note, with ages converted to local times.
 type note struct {
-	states []stateRecord
-	stats  []statsRecord
+	states  []stateRecord
+	stats   []statsRecord
+	request *uint64 // the digest in a request for states
 }
 
 // stateRecord is one state of a farm or physical.
@@ -155,6 +158,12 @@ func parseNote(b []byte, now time.Time) (n note, err error) {
 			err = cmp.Or(err, n.parseStateRecord(record, now))
 		case statsRecordType:
 			err = cmp.Or(err, n.parseStatsRecord(record, now))
+		case requestRecordType:
+			if digest := new(uint64); record.ReadUint64(digest) {
+				n.request = digest
+			} else {
+				err = cmp.Or(err, errTruncated)
+			}
 		}
 	}
 	return n, err

@@ -28,6 +28,9 @@ func (s *Store) Hear(from node.ID, payload []byte, now time.Time) error {
 			s.notifyChanged()
 		}
 	}
+	if n.request != nil {
+		s.answerStateRequest(*n.request)
+	}
 	return err
 }
 
