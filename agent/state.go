@@ -34,6 +34,8 @@ type persistentState struct {
 	locks []*os.File // exclude other agents
 	id    node.ID
 
+	otherClusters []string // directories in dir; see selectCluster
+
 	mu           sync.Mutex
 	boot         uint64
 	contents     map[string]string // every file read or written, by name
@@ -317,6 +319,7 @@ type stateSaver struct {
 
 // Repair retries failed writes, and reports a finding if a restart would lose state.
 func (d stateSaver) Repair(*component.Group) {
+	d.state.reportOtherClusters(d.notices)
 	recreated, err := d.state.recreateDir()
 	if err != nil {
 		d.notices.Report(findingState, "", "state_dir was removed and cannot be recreated, so commands cannot "+

@@ -287,8 +287,8 @@ var findingKinds = []findingKind{
 	{
 		name: "state",
 		meaning: "`state_dir` is missing or not writable. A restart may lose the node id and drain " +
-			"state.",
-		fix: "Check disk space and permissions.",
+			"state. Or it holds the state of another cluster.",
+		fix: "Check disk space and permissions, or see [renaming](operations.md#renaming-a-cluster).",
 	},
 	{
 		name:    "statistic",

@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/internal/component"
+)
+
+func TestStateBelongsToItsCluster(t *testing.T) {
+	dir, files := t.TempDir(), []string{"splits", "split_routes", "bans", "bans_local", "states.json", rosterFile}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(cluster string, isApplied bool, problem string) {
+		t.Helper()
+		s, err := openState(dir, time.Now(), quiet)
+		must(err)
+		defer s.close()
+		s.selectCluster(cluster, false, quiet)
+		for _, name := range files {
+			if s.hasMarker(name, quiet) != isApplied {
+				t.Errorf("cluster %s: %s is loaded: %v", cluster, name, !isApplied)
+			}
+		}
+		var problems component.Problems
+		s.reportOtherClusters(&problems)
+		err = s.flushUnsaved()
+		for _, f := range problems.List(time.Now()) {
+			err = errors.Join(err, errors.New(f.Text))
+		}
+		if (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) {
+			t.Errorf("cluster %s: the problem is %v, want %q", cluster, err, problem)
+		}
+	}
+	for _, name := range files { // as from release 1.3
+		must(os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
+	expect("staging", true, "")
+	expect("../typo", false, `"staging" are not applied`)
+	expect("staging", true, "")
+	expect("web", false, "mv "+dir+"/cluster.staging/* "+dir)
+	expect("web", false, "not applied")
+	for _, name := range files {
+		must(os.Rename(filepath.Join(dir, "cluster.staging", name), filepath.Join(dir, name)))
+	}
+	expect("web", true, "")
+	must(os.WriteFile(filepath.Join(dir, "cluster.web"), nil, 0o600)) // blocks the directory
+	expect("other", false, "cannot replace")
+	expect("web", true, "")
+}
+
+func TestAgentIgnoresSplitOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	f := start(t, "{head}", Options{})
+	f.withSplit("blue = 100, green = 0")
+	f.runSplit(SplitCommand{Shares: "green=100"}, map[string]string{"www1": ""})
+	f.stopAndWait()
+	text, err := os.ReadFile(f.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.write(strings.Replace(string(text), `"test"`, `"production"`, 1))
+	f = f.startAgain()
+	if err := f.servesFrom("blue"); err != nil {
+		t.Error(err)
+	}
+	f.eventually(func() error {
+		if !f.problems.Has(findingState, "cluster.test") {
+			return errors.New("the other cluster's state is not reported")
+		}
+		return nil
+	})
+}
