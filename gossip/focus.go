@@ -48,12 +48,13 @@ func (g *Gossiper) Find(id node.ID, now time.Time) *node.Node {
 
 // Matching returns the peers, in focus or not, for which match returns true. match sees only
 // summary fields such as name, address, state and age, and must not retain its argument.
+// It omits the test beats of 'backhand doctor', which come from no agent.
 func (g *Gossiper) Matching(match func(*node.Node) bool) (out []*node.Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var n node.Node
 	for id, e := range g.table.nodes {
-		if e.fillSummary(id, &n); match(&n) {
+		if e.fillSummary(id, &n); !e.isDoctor() && match(&n) {
 			out = append(out, e.publishedNode(id))
 		}
 	}

@@ -214,6 +214,7 @@ func (g *Gossiper) monitorNetwork(ctx context.Context) {
 		g.checkNetwork(now, changes.pollChanges())
 		g.recoverFromClone(now)
 		g.supersedeSilentNodes(now)
+		g.removeFinishedDoctors(now)
 		logger.logChanges(g.cfg.Log, g.Findings(now), now)
 	}
 }

@@ -44,7 +44,7 @@
 // If the local agent is running, the doctor shares its multicast port and relies on its beats.
 // Otherwise the doctor sends its own, to which peers reply at once as to any new node. They have a
 // random ID, the name "doctor on HOST", the leaving state and no farms, so the doctor never
-// receives requests. Peers list it as departed for an hour.
+// receives requests. Peers list it as departed for about 20 seconds, and send it no commands.
 //
 // # Trust
 //

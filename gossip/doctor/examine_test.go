@@ -166,6 +166,19 @@ func TestExamineWithoutAnAgent(t *testing.T) {
 				t.Errorf("%v sent %d beats, want at least 5", s.From, s.Count[kindAccepted])
 			}
 		}
+		// The doctor must leave no node behind.
+		isDoctor := func(n *node.Node) bool { return n.ID == b.x.doctorID }
+		for from, g := range b.peers {
+			if len(g.Matching(isDoctor)) > 0 {
+				t.Errorf("%s would send commands to the doctor", from)
+			}
+		}
+		time.Sleep(25 * time.Second)
+		for from, g := range b.peers {
+			if slices.ContainsFunc(g.Nodes(time.Now()), isDoctor) {
+				t.Errorf("%s still lists the doctor", from)
+			}
+		}
 	})
 }
 
