@@ -106,7 +106,8 @@ func setupCommand() *cli.Command {
 			// These steps change nothing on the host; only applyChanges and startAndVerify do.
 			for _, step := range []func() error{
 				s.checkPreconditions, s.chooseAddress, s.inspectHost, s.chooseRole, s.chooseKeys,
-				s.planMove, s.validateConfig, s.checkOrigin, s.compareWithCluster, s.chooseMove,
+				s.planMove, s.validateConfig, s.checkOrigin, s.compareWithCluster, s.chooseChecks,
+				s.chooseMove,
 			} {
 				if err := step(); err != nil {
 					return err

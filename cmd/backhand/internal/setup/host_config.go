@@ -30,9 +30,17 @@ type HostConfig struct {
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
 
+	Check, HTTPSCheck Check // of Origin and HTTPSOrigin
+
 	// Trial is set while the web server still has the public ports. The agent then listens on these
 	// addresses, and stays out of the cluster so that only this host's web server is tested.
 	Trial *Endpoint
+}
+
+// Check is a health check that an origin has passed. Path is empty if there is none.
+type Check struct {
+	Path, Host   string
+	IsSuggestion bool // it is written as a comment
 }
 
 // HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
@@ -99,12 +107,12 @@ certificates = [
 [[serve]]
 farm = {{toml $.Farm}}
 origin = {{toml .}}
-{{end}}{{with .HTTPSOrigin}}
+{{template "check" $.Check}}{{end}}{{with .HTTPSOrigin}}
 # Its HTTPS sites.
 [[serve]]
 farm = {{toml $.HTTPSFarm}}
 origin = {{toml .}}
-{{end}}{{if .Balancer}}
+{{template "check" $.HTTPSCheck}}{{end}}{{if .Balancer}}
 # Send each request to the least busy member; see 'backhand functions'.
 [[route]]
 path = "/"
@@ -125,7 +133,12 @@ shared = {{toml .Shared}}
 [status]
 # The addresses that may view the status page at /backhand/.
 allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml .}}{{end}}{{end}}]
-{{end}}`))
+{{end}}
+{{- define "check" -}}
+# The health check: a page that fails when the application does. The host then gets no requests.
+{{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}
+{{if .Host}}{{if .IsSuggestion}}# {{end}}check_host = {{toml .Host}}
+{{end}}{{end}}`))
 
 // tomlValue encodes a string or a list of strings. For these types, JSON is valid TOML.
 func tomlValue(v any) (string, error) {

@@ -30,6 +30,7 @@ soon exits 7 curl -s 127.0.0.1:8080
 : It moves, and still knows who the client is.
 exits 0 backhand setup --origin 8080 --move
 ! said FAIL || false
+grep -x 'check = "/"' /etc/backhand/backhand.toml
 serves '10.58.4.1/?moved'
 mkdir /var/www/html/dir
 [ "$(curl -so /dev/null -w '%{redirect_url}' 10.58.4.1/dir)" = http://10.58.4.1/dir/ ]

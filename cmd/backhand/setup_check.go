@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"backhand/cmd/backhand/internal/setup"
+	"backhand/gossip/node"
+	"backhand/gossip/sampler"
+)
+
+// A health check must pass several times, each in half the time that the agent allows.
+const (
+	checkTrials        = 3
+	checkTrialTimeout  = 500 * time.Millisecond
+	checkSearchTimeout = 10 * time.Second
+)
+
+// checkPaths begins with the home page, because the web server may answer the others by itself.
+var checkPaths = []string{"/", "/health", "/healthz", "/up"}
+
+// chooseChecks adds a health check for each origin that passes one. It asks no question, so that
+// scripted answers keep their order.
+func (s *setupWizard) chooseChecks() error {
+	for _, serve := range s.parsed.Serve {
+		check, isHTTPS := &s.config.Check, serve.Farm == s.config.HTTPSFarm()
+		switch {
+		case isHTTPS && s.config.HTTPSOrigin != "":
+			check = &s.config.HTTPSCheck
+		case serve.Farm != s.config.Farm || s.config.Origin == "":
+			continue // from an included file
+		}
+		origin, address := sampler.OriginConfig{URL: serve.Origin}, node.HostPort(serve.Origin)
+		if s.move != nil {
+			if address = s.move.CurrentEndpoint().HTTP; isHTTPS {
+				address = s.move.CurrentEndpoint().HTTPS
+			}
+			origin.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, network, address)
+			}
+		}
+		*check = findCheck(s.c.Context, origin, siteNamesAt(s.c.Context, address))
+		fmt.Fprintf(s.w, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
+	}
+	return s.validateConfig()
+}
+
+// siteNamesAt returns the host names of the local web server that has the port of address.
+func siteNamesAt(ctx context.Context, address string) []string {
+	_, text, _ := net.SplitHostPort(address)
+	port, err := strconv.ParseUint(text, 10, 16)
+	if _, isSocket := node.SocketPath(address); isSocket || err != nil {
+		return nil
+	}
+	return setup.SiteNames(ctx, setup.PortOwner(netip.AddrPortFrom(setup.Loopback, uint16(port))))
+}
+
+func describeCheck(c setup.Check) string {
+	request := "GET " + c.Path
+	if c.Host != "" {
+		request += " for " + c.Host
+	}
+	switch {
+	case c.Path == "":
+		return "found no page that responds quickly and successfully.\nThe agent will only " +
+			"connect. Set check in [[serve]], so that it notices a broken application."
+	case c.IsSuggestion:
+		return request + " passes.\nIt is commented out in [[serve]], because its failure would " +
+			"also stop this host's other sites."
+	}
+	return request + " passes.\nThe agent will request it every second. To use another page, " +
+		"edit check in [[serve]]."
+}
+
+// findCheck returns a check that the origin passes, or the zero Check. If the web server has named
+// sites, it tries only those, because the default site is then rarely the application.
+func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) setup.Check {
+	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
+	defer cancel()
+	hosts := sites
+	if len(hosts) == 0 {
+		hosts = []string{"", "localhost"}
+		if name, err := os.Hostname(); err == nil && shellSafeWord.MatchString(name) {
+			hosts = append(hosts, name)
+		}
+	}
+	hasSeveralSites := slices.ContainsFunc(sites, func(name string) bool {
+		return strings.TrimPrefix(name, "www.") != strings.TrimPrefix(sites[0], "www.")
+	})
+	// A temporary redirect usually leads to the application's login page. A permanent one usually
+	// comes from the web server, even if the application is down.
+	isSuccess := func(status int) bool { return status/100 == 2 }
+	isTemporaryRedirect := func(status int) bool {
+		return status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusTemporaryRedirect
+	}
+	for _, origin.Good = range []func(int) bool{isSuccess, isTemporaryRedirect} {
+		for _, origin.Check = range checkPaths {
+			for _, origin.Host = range hosts {
+				if passesCheck(ctx, origin) {
+					return setup.Check{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
+				}
+			}
+		}
+	}
+	return setup.Check{}
+}
+
+// passesCheck tries a check with the code that the agent uses.
+func passesCheck(ctx context.Context, cfg sampler.OriginConfig) bool {
+	cfg.Timeout, cfg.Fall = checkTrialTimeout, 1
+	origin, err := sampler.NewOrigin(cfg)
+	if err != nil {
+		return false
+	}
+	for range checkTrials {
+		origin.Probe(ctx)
+		if ready, _ := origin.Ready(); !ready || ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
+}

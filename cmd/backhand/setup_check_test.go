@@ -1,0 +1,76 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"backhand/cmd/backhand/internal/setup"
+	"backhand/gossip/sampler"
+)
+
+func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
+	type pages = map[string]int
+	const root, slow, flaky = "127.0.0.1:8080/", -1, -2
+	for name, c := range map[string]struct {
+		sites string
+		pages pages
+		want  string
+	}{
+		"home page":         {"", pages{root: 200}, `check = "/"`},
+		"API":               {"", pages{root: 401, root + "healthz": 204}, `check = "/healthz"`},
+		"login":             {"", pages{root: 302}, `check = "/"`},
+		"allowed hosts":     {"", pages{root: 400, "localhost/": 200}, `check = "/"check_host = "localhost"`},
+		"virtual host":      {"a www.a", pages{root: 200, "a/": 302, "www.a/": 200}, `check = "/"check_host = "www.a"`},
+		"only default site": {"a", pages{root: 200, "a/": 502}, ""},
+		"several sites":     {"a b", pages{"a/": 200, "b/": 200}, ""},
+		"redirect to HTTPS": {"", pages{root: 301}, ""},
+		"slow":              {"", pages{root: slow}, ""},
+		"flaky":             {"", pages{root: flaky}, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int32
+			serve := func(conn net.Conn) {
+				defer conn.Close()
+				r, err := http.ReadRequest(bufio.NewReader(conn))
+				if err != nil {
+					return
+				}
+				status := cmp.Or(c.pages[r.Host+r.URL.Path], 404)
+				switch status {
+				case slow:
+					time.Sleep(900 * time.Millisecond)
+					status = 200
+				case flaky:
+					status = []int{500, 200}[requests.Add(1)%2]
+				}
+				fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
+			}
+			origin := sampler.OriginConfig{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
+			origin.Dial = func(context.Context, string, string) (net.Conn, error) {
+				client, server := net.Pipe()
+				go serve(server)
+				return client, nil
+			}
+			check, got := findCheck(t.Context(), origin, strings.Fields(c.sites)), ""
+			for line := range strings.Lines(setup.HostConfig{Origin: defaultOriginURL, Check: check}.TOML()) {
+				if strings.HasPrefix(line, "check") {
+					got += strings.TrimSpace(line)
+				}
+			}
+			if got != c.want {
+				t.Errorf("%s: the file has %q, want %q", name, got, c.want)
+			}
+			time.Sleep(time.Second) // for the slow page
+		})
+	}
+}
