@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
 	"io"
@@ -19,24 +20,31 @@ import (
 // deploy or undrain looks for it. A lock would not do, because servers that the command starts
 // would inherit it.
 
-// deployProcessFile, in state_dir, has the command's process ID, start time and parent.
+// deployProcessFile, in state_dir, has a line for the command or, after an interruption, for each
+// of its processes: the process ID, the start time and the ID of deploy.
 const deployProcessFile = "deployment_process"
 
 // orphanWait is how long a command may take to end before it is reported.
 const orphanWait = 3 * time.Second
 
-// readProcess returns the parent and start time of a running process. Both are "" if there is none.
-func readProcess(pid int) (parent, start string) {
+type processInfo struct {
+	parent         int
+	session, start string
+}
+
+// readProcess describes a running process. It returns the zero value if there is none.
+func readProcess(pid int) processInfo {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // after the name
 	if len(fields) < 20 || fields[0] == "Z" {
-		return "", ""
+		return processInfo{}
 	}
-	return fields[1], fields[19]
+	parent, _ := strconv.Atoi(fields[1])
+	return processInfo{parent, fields[3], fields[19]}
 }
 
-// recordDeployProcess writes deployProcessFile for a child of this process.
-func recordDeployProcess(dir string, pid int) error {
+// recordDeployProcesses writes deployProcessFile for descendants of this process.
+func recordDeployProcesses(dir string, pids []int) error {
 	path := filepath.Join(dir, deployProcessFile)
 	_ = os.Remove(path) // O_EXCL then keeps root from following a link of the agent's user
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
@@ -44,12 +52,17 @@ func recordDeployProcess(dir string, pid int) error {
 		return err
 	}
 	defer f.Close()
-	_, start := readProcess(pid)
-	_, err = fmt.Fprintln(f, pid, start, os.Getpid())
+	var text []byte
+	for _, pid := range pids {
+		if start := readProcess(pid).start; start != "" {
+			text = fmt.Appendln(text, pid, start, os.Getpid())
+		}
+	}
+	_, err = f.Write(text)
 	return err
 }
 
-// findOrphan returns the ID of the recorded process if it has outlived its deploy, or else 0.
+// findOrphan returns the ID of a recorded process that has outlived its deploy, or else 0.
 func findOrphan(dir string) (pid int) {
 	f, err := os.OpenFile(filepath.Join(dir, deployProcessFile), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -58,13 +71,14 @@ func findOrphan(dir string) (pid int) {
 	defer f.Close()
 	var start string
 	var deployPID int
-	if _, err := fmt.Fscan(io.LimitReader(f, 100), &pid, &start, &deployPID); err != nil {
-		return 0
+	for r := bufio.NewReader(io.LimitReader(f, 1<<20)); ; {
+		if _, err := fmt.Fscan(r, &pid, &start, &deployPID); err != nil {
+			return 0
+		}
+		if p := readProcess(pid); p.start == start && p.parent != deployPID {
+			return pid
+		}
 	}
-	if parent, started := readProcess(pid); started != start || parent == strconv.Itoa(deployPID) {
-		return 0
-	}
-	return pid
 }
 
 // checkNoOrphan returns an error if the command of a killed deploy is still running on this host.
