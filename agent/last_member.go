@@ -62,12 +62,17 @@ func newLastMemberError(farms []string) error {
 		strings.Join(farms, " and "))
 }
 
+// isUsable reports whether m is in service, and this agent's last contact with it did not fail.
+func isUsable(f *node.Farm, m *node.Member, now time.Time) bool {
+	return unavailableReason(f, m, now) == "" && m.Contact() != node.ContactFailed
+}
+
 // findLastMemberFarms returns the farms in which only the given node is available to this agent.
 func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 	for _, f := range s.Farms {
 		serving := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
 			isLeaving := m.Node != nil && m.Node.ID != id && rollout.ParseBeat(m.Node.Deployment).WantsDrain
-			return isLeaving || m.Contact() == node.ContactFailed || unavailableReason(f, m, s.Taken) != ""
+			return isLeaving || !isUsable(f, m, s.Taken)
 		})
 		if f.Others.Candidates == 0 && len(serving) == 1 && serving[0].Node != nil && serving[0].Node.ID == id {
 			farms = append(farms, node.Printable(f.Name))

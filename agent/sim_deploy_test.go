@@ -310,3 +310,34 @@ func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
 		s.must(s.wait(d)) // although the WebSocket is open
 	})
 }
+
+// This is the manual's blue/green recipe. The idle color is not running.
+func TestBlueGreenOnTheSameHosts(t *testing.T) {
+	simulateSite(t, twoMembers, func(s *simSite) {
+		front := s.fronts[0]
+		front.reload("[[route]]\npath = '/'\nsplit = { web = 100, green = 0 }\n")
+		for _, h := range s.members {
+			h.reload(h.settings + "[[serve]]\nfarm = 'green'\norigin = 'http://127.0.0.1:8081'\n")
+		}
+		s.startTraffic(front, "/")
+		s.beforeInstall = func(h *simHost, _ release) {
+			(&simApp{host: h, addr: "127.0.0.1:8081", release: goodRelease}).listen()
+		}
+		s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+		_, err := front.client().Split(s.ctx, SplitCommand{Route: "/", Shares: "web=0 green=100"})
+		if s.must(err); s.failures.Load() > 0 {
+			s.errorf("%d requests failed", s.failures.Load())
+		}
+	})
+}
+
+func TestSplitDoesNotSwitchToAnUnreachableFarm(t *testing.T) {
+	simulateShop(t, func(s *simSite, blue []*simHost) {
+		s.must(s.fronts[0].splitShop("green"))
+		s.setFault(hostnettest.RejectTCP, s.fronts[1], blue...)
+		s.visitor.get(s.fronts[1], "/blue/")
+		s.wantError(s.fronts[0].splitShop("blue"), "lb2 has no available member of blue")
+		_, err := s.fronts[0].client().Split(s.ctx, SplitCommand{Route: "www.example/shop", Reset: true})
+		s.wantError(err, "lb2 has no available member of blue")
+	})
+}

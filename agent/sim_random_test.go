@@ -30,9 +30,9 @@ func TestRandomClusters(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, seed, func(c *simCluster) {
 				r := newRandomCluster(c, seed)
-				for range 7 {
+				for range 9 {
 					r.drawEvent()()
-					time.Sleep(time.Duration(r.rand.IntN(10_000)) * time.Millisecond)
+					time.Sleep(time.Duration(r.rand.IntN(pickOne(r, 3000, 12_000))) * time.Millisecond)
 				}
 				time.Sleep(outageLimit + 5*time.Second) // no fault heals meanwhile
 				r.checkWaitingCommands()
@@ -72,9 +72,9 @@ func newRandomCluster(c *simCluster, seed uint64) *randomCluster {
 func pickOne[T any](r *randomCluster, all ...T) T { return all[r.rand.IntN(len(all))] }
 
 func (r *randomCluster) drawEvent() func() {
-	if r.hasFaults && r.rand.IntN(5) < 2 {
-		return pickOne(r, r.loseDatagrams, r.partition, r.blockMember, r.killApplication, r.crashHost,
-			r.rebootHost, r.restartAgent, r.retireHost, r.interruptDeploy, r.healNetwork)
+	if r.hasFaults && r.rand.IntN(2) == 0 {
+		return pickOne(r, r.loseDatagrams, r.partition, r.blockMember, r.blockMember, r.killApplication,
+			r.crashHost, r.rebootHost, r.restartAgent, r.retireHost, r.interruptDeploy, r.healNetwork)
 	}
 	return pickOne(r, r.deployEverywhere, r.toggleDrain, r.toggleDrain, r.split, r.ban, r.setServer,
 		r.editRoutes, r.joinHost)

@@ -132,15 +132,20 @@ func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
 func hasAvailableMember(s *node.Snapshot, farm string) bool {
 	f := s.Farm(farm)
 	return f != nil && (f.Others.Candidates > 0 ||
-		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return unavailableReason(f, m, s.Taken) == "" }))
+		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return isUsable(f, m, s.Taken) }))
 }
 
-// checkMembers rejects shares with which a load balancer would have no member for the route.
+// checkMembers rejects shares with which a load balancer would have no member for the route. A
+// reset, for which shares is nil, applies the shares in each load balancer's file.
 func checkMembers(route string, shares proxy.Split, responses []splitResponse) error {
-	used := slices.DeleteFunc(shares.Farms(), func(farm string) bool { return shares[farm] == 0 })
 	for _, r := range responses {
+		next := shares
+		if shares == nil && r.Applied[route] != nil {
+			next = r.Splits[route]
+		}
+		used := slices.DeleteFunc(next.Farms(), func(farm string) bool { return next[farm] == 0 })
 		hasMembers := func(farm string) bool { return !slices.Contains(r.Empty, farm) }
-		if r.Splits[route].Allows(shares) && !slices.ContainsFunc(used, hasMembers) {
+		if r.Splits[route].Allows(next) && !slices.ContainsFunc(used, hasMembers) {
 			return fmt.Errorf("nothing was changed, because %s has no available member of %s: "+
 				"start one, or use --force", r.node.Name, strings.Join(used, " or "))
 		}
@@ -182,7 +187,7 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 	if err := s.checkCommand(c.Route, shares, responses); err != nil {
 		return nil, err
 	}
-	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force {
+	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force && !c.isQuery() {
 		return nil, err
 	}
 	stored := sharesIn(s.entries()[c.Route])

@@ -62,7 +62,7 @@ func legacySplitWarnings(cfg *config.Config, view *status.View, stored []SplitRe
 }
 
 // applyConfig returns the routes of cfg with their overrides, and warnings about the routes that
-// lose an override or get that of another route.
+// lose an override or get another route's.
 func (s splitState) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings []string) {
 	routes = newTrackedRoutes(cfg)
 	successors, predecessors := inheritOverrides(s.Routes, routes), map[*trackedRoute]*trackedRoute{}
