@@ -94,8 +94,8 @@ var findingKinds = []findingKind{
 	},
 	{
 		name:    "deployment",
-		meaning: "`backhand deploy` failed on a host, which stays drained and stops the other hosts.",
-		fix:     "[Deploy](deploying.md#when-a-host-fails) there again, or run `backhand undrain`.",
+		meaning: "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
+		fix:     "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
 	},
 	{
 		name:    "error_page",
