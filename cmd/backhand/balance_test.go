@@ -90,3 +90,20 @@ func TestSetSendsStateUpdate(t *testing.T) {
 		})
 	}
 }
+
+func TestSetAsksBeforeTakingAServerOut(t *testing.T) {
+	for _, tt := range []struct {
+		status                     int
+		args, lastRequest, message string
+	}{
+		{409, "app01 off", "POST /athena/check/phys", "refused: use --force"},
+		{409, "app01 off --force", "POST /athena/update/phys", "refused"},
+		{404, "app01 off", "POST /athena/update/phys", "refused"}, // an older engine
+	} {
+		a := answers(t, tt.status, jsonKind, `{"error":"refused"}`)
+		_, _, message := runs(t, append([]string{"set", "--engine", a.URL}, strings.Fields(tt.args)...)...)
+		if a.asked != tt.lastRequest || !strings.Contains(message, tt.message) {
+			t.Errorf("%+v: the last request is %s, and the message %q", tt, a.asked, message)
+		}
+	}
+}

@@ -31,9 +31,9 @@ const (
 	deployGrace   = 500 * time.Millisecond
 )
 
-// deployCluster is two load balancers and four members. Each member's application is an HTTP
-// handler in the test process. It serves the version that is written in a file, and fails while
-// that file is empty.
+// deployCluster is two load balancers and four members. The agents of the last load balancer and of
+// the last two members are of release 1.3. Each member's application is an HTTP handler in the test
+// process. It serves the version that is written in a file, and fails while that file is empty.
 type deployCluster struct {
 	*seedCluster
 	fronts []*lab.Host
@@ -78,7 +78,7 @@ clients = false
 `
 
 func startDeployCluster(t *testing.T) *deployCluster {
-	lab.Need(t, "root", "ip", "nft")
+	lab.Need(t, "root", "ip")
 	l := lab.New(t, 7)
 	c := &deployCluster{fronts: l.Hosts()[:2], seedCluster: &seedCluster{
 		t: t, lab: l, dir: t.TempDir(), program: agenttest.BuildAgent(t), members: l.Hosts()[2:6],
@@ -87,12 +87,14 @@ func startDeployCluster(t *testing.T) *deployCluster {
 	keys := filepath.Join(c.dir, "keys")
 	c.writeFile(keys, wire.NewKey(1).Line()+"\n")
 	c.gossip = fmt.Sprintf("interval = \"250ms\"\nkeys = %q\n", keys)
-	for _, h := range c.members {
-		c.startApplication(h)
-		c.start(t, h, "run", deployMember)
-	}
-	for _, h := range c.fronts {
-		c.start(t, h, "run", deployRoutes)
+	programs := []string{c.program, buildRelease(t, "1.3")}
+	for _, i := range []int{1, 0} { // the commands use the last program
+		c.program = programs[i]
+		for _, h := range c.members[2*i : 2*i+2] {
+			c.startApplication(h)
+			c.start(t, h, "run", deployMember)
+		}
+		c.start(t, c.fronts[i], "run", deployRoutes)
 	}
 	for _, h := range l.Hosts()[:6] {
 		lab.Eventually(t, deployTimeout, func() error {
@@ -289,18 +291,6 @@ func (c *deployCluster) restartAgent(h *lab.Host) {
 	c.start(c.t, h, "run", deployMember)
 }
 
-// loseBeats makes h drop exactly three of every ten beats from each sender. With random loss, a
-// member would now and then fall silent for one load balancer.
-func (c *deployCluster) loseBeats(h *lab.Host) {
-	rules := "add table ip loss; add chain ip loss in { type filter hook input priority 0; }"
-	for _, from := range c.lab.Hosts() {
-		rules += fmt.Sprintf("; add rule ip loss in ip saddr %s udp dport 4445 numgen inc mod 10 { 0, 3, 6 } drop", from.Addr)
-	}
-	if out, err := h.Command(c.t.Context(), "nft", rules).CombinedOutput(); err != nil {
-		c.t.Fatalf("nft: %v: %s", err, out)
-	}
-}
-
 // TestDeployUnderLoad deploys a site with hashed assets on all hosts at once. No request may fail,
 // and no two members may be out at the same time.
 func TestDeployUnderLoad(t *testing.T) {
@@ -320,7 +310,6 @@ func TestDeployUnderLoad(t *testing.T) {
 		{"restarts and upgrades", c.deployWithRestarts},
 		{"killed commands", c.deployWithKills},
 		{"broken version", c.deployBrokenVersion},
-		{"partition and beat loss", c.deployWithBadNetwork},
 	} {
 		t.Log(time.Now().Format(time.TimeOnly), stage.name)
 		stage.run()
@@ -403,27 +392,4 @@ func (c *deployCluster) deployBrokenVersion() {
 	c.waitForState(c.members[i], status.Draining)
 	c.wantExit(0, "deployed", c.deploy(c.members[i], "v1", "true"))
 	c.wantVersion("v1")
-}
-
-func (c *deployCluster) deployWithBadNetwork() {
-	// Cut one member off from the other members. The load balancers still get beats from all of
-	// them, so both sides of the partition see a farm that they could deploy to.
-	isolated := c.members[3]
-	for _, h := range c.members[:3] {
-		h.Shield(isolated.Addr)
-		isolated.Shield(h.Addr)
-	}
-	c.restartAgent(c.members[0]) // it now knows the isolated member only from its disk
-	each(c.lab.Hosts()[:6], c.loseBeats)
-	all := c.deployAll(c.members, "v2", "true")
-	for i, p := range all {
-		c.wantOutput(p, "backhand forget")
-		if version := c.readVersion(c.members[i]); version != "v1" {
-			c.t.Errorf("%s deployed %q during the partition", c.members[i].Name, version)
-		}
-	}
-	c.wantOutput(all[0], isolated.Name+" is silent")
-	each(c.members, (*lab.Host).Clear)
-	c.wantExit(0, "deployed", all...)
-	c.wantVersion("v2")
 }

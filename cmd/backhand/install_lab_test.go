@@ -47,15 +47,18 @@ func shellIn(t *testing.T, dir, script string, env ...string) string {
 }
 
 func TestSetup(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft", "curl", "nginx", "apache2")
+	lab.Need(t, "root", "ip", "nft", "curl", "nginx", "apache2", "gunicorn", "ansible")
 	lab.Lock(t)
 	program := "BRING=" + agenttest.BuildAgent(t)
 	sideBySide(t, map[string]func(*testing.T){
 		"announce": func(t *testing.T) { onScratchHost(t, "announce.sh", program) },
 		"certbot":  followCertbotGuide,
-		"files":    func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
-		"nginx":    func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
-		"Apache":   func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
+		"deploy": func(t *testing.T) {
+			onScratchHost(t, "deploy.sh", program, "PLAY="+manualBlock(t, "deploying.md", "yaml"))
+		},
+		"files":  func(t *testing.T) { onScratchHost(t, "setup.sh", program) },
+		"nginx":  func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=nginx") },
+		"Apache": func(t *testing.T) { onScratchHost(t, "move.sh", program, "SERVER=apache2") },
 	})
 }
 

@@ -26,6 +26,8 @@ func requirements() []requirement {
 		{"certbot", requireProgram("certbot"), "certbot"},
 		{"certbot-apache", requireFile("/usr/lib/python3/dist-packages/certbot_apache"), "python3-certbot-apache"},
 		{"certbot-nginx", requireFile("/usr/lib/python3/dist-packages/certbot_nginx"), "python3-certbot-nginx"},
+		{"ansible", requireProgram("ansible-playbook"), "ansible-core"},
+		{"gunicorn", requireProgram("gunicorn"), "gunicorn"},
 		{"haproxy", requireProgram("haproxy"), "haproxy"},
 		{"php", requireFile("/usr/lib/apache2/modules/libphp*.so"), "libapache2-mod-php"},
 		{"php-fpm", requireFile("/usr/sbin/php-fpm*"), "php-fpm"},
