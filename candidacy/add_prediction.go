@@ -9,12 +9,12 @@ import (
 func addPrediction() Spec {
 	return Spec{
 		Name: "addPrediction", Usage: "addPrediction",
-		Doc: "Adds each request to the chosen member's reported load until its next beat. This " +
-			"stops one load balancer from sending every request to the member that last looked " +
-			"idle. It does not see requests from other load balancers.\n\n" +
+		Doc: "Adds each redirected request to the chosen member's load until its next beat. This " +
+			"stops one load balancer from redirecting every client to the member that last looked " +
+			"idle. Proxied requests already count while they are active, and are not added again. " +
+			"The Athena API always predicts the members that it returns.\n\n" +
 			"Each request adds 1 to the load average (byLoad, byCost), one busy worker " +
-			"(byBusyChildren) and one busy CPU (byCPU). Static servers have no beats; this " +
-			"host's in-flight requests to them are counted anyway.\n\n" +
+			"(byBusyChildren) and one busy CPU (byCPU). Static servers are not affected.\n\n" +
 			"It does not change the candidates and can appear anywhere in the chain.",
 		Source: sourceBuiltinsH + "; the amounts added are specific to backhand", Example: "addPrediction",
 		Make: makeAddPrediction,
@@ -40,11 +40,3 @@ func makeAddPrediction(*Args) Step {
 
 // predictedRequests returns the requests that addPrediction counted since the member's last beat.
 func predictedRequests(m *node.Member) float64 { return float64(m.Live.Predicted(m.Node.Sequence)) }
-
-// predictionNote describes the predicted load for Explain.
-func predictionNote(m *node.Member) string {
-	if m.Node == nil || predictedRequests(m) == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" + %.0f predicted", predictedRequests(m))
-}

@@ -19,7 +19,7 @@ func TestAddPrediction(t *testing.T) {
 			if !req.Predict {
 				t.Fatal("req.Predict = false, want true")
 			}
-			m.Live.Predict(m.Node.Sequence) // as the proxy does when it forwards the request
+			m.Live.Predict(m.Node.Sequence) // as the proxy does when it redirects the request
 			got += m.Name + " "
 		}
 		// The expected choices depend on the function that sorts the members. With byCPU, a host
@@ -63,8 +63,8 @@ func Example_addPrediction() {
 	explain("www1 load=0.2 predicted=3\nwww2 load=0.31 idle=80% cpus=4", "byLoad", "addPrediction")
 	// Output:
 	// byLoad
-	//   www2 (load 0.31)
-	//   www1 (load 0.20 + 3 predicted)
+	//   www2 (load 0.31 + 0 active)
+	//   www1 (load 0.20 + 0 active + 3 predicted)
 	// addPrediction
 	//   www2
 	//   www1 (3 since its last beat)

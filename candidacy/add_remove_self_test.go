@@ -80,8 +80,8 @@ func Example_addSelf() {
 	//   www3
 	//   dropped www1 (is this host)
 	// byLoad
-	//   www3 (load 1.00)
-	//   www2 (load 3.00)
+	//   www3 (load 1.00 + 0 active)
+	//   www2 (load 3.00 + 0 active)
 	// addSelf
 	//   www3
 	//   www2

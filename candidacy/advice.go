@@ -102,13 +102,12 @@ func (a *adviser) checkHerding() {
 				"choose the same member; add \"byRandom\" and \"byLogWindow\" before it, or replace "+
 				"the chain with \"auto\"", st.text)
 			return
-		case st.name == "byLoad" && a.hasStep("addPrediction") && a.hasStep("orElse"):
-		case st.name == "byLoad":
-			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
-				"per member per gossip.interval (REQ/BEAT in 'backhand status'), they choose the same few "+
-				"members; add \"byTraffic\" after it or, to keep choosing by load average, "+
-				"\"addPrediction\" and \"orElse\"", st.text)
-			return
+		case st.Sorts && st.sortsByCurrentLoad:
+			if !a.hasStep("addPrediction") {
+				a.advisef(st.number, "%q does not see redirected requests, so between beats it keeps "+
+					"choosing the same few members; add \"addPrediction\"", st.text)
+				return
+			}
 		case st.Sorts:
 			a.advisef(st.number, "%q sorts by a metric that all nodes share: above about five requests "+
 				"per member per gossip.interval (REQ/BEAT in 'backhand status'), they choose the same few "+
@@ -134,8 +133,8 @@ func (a *adviser) checkSingleCandidate() {
 		case "off":
 			n = 1
 		case "byLogWindow":
-			if n < math.MaxInt {
-				n = max(1, logWindow(n))
+			if n < math.MaxInt && st.Window != nil {
+				n = st.Window(n)
 			}
 		}
 		if n != 1 {
@@ -240,9 +239,12 @@ func isOpaqueSessionCookie(cookie string) bool {
 
 // checkSessionAfterWindow warns if byLogWindow may drop a member before bySession looks for it.
 func (a *adviser) checkSessionAfterWindow() {
-	window := slices.IndexFunc(a.steps, func(st namedStep) bool { return st.name == "byLogWindow" })
-	if window < 0 || a.maxMembers() < 4 { // checkSingleCandidate covers up to three members
+	window := slices.IndexFunc(a.steps, func(st namedStep) bool { return st.isLogWindow })
+	if window < 0 {
 		return
+	}
+	if kept := a.steps[window].Window(a.maxMembers()); kept == 1 || kept == a.maxMembers() {
+		return // checkSingleCandidate warns, or no member is dropped
 	}
 	for _, st := range a.steps[window:] {
 		if len(st.Reads) > 0 {

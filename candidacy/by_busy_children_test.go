@@ -31,7 +31,7 @@ func TestByBusyChildren(t *testing.T) {
 		},
 		{"errors do not count without byError", "physical app1 errors=2\nphysical app2 outstanding=1", []string{"byBusyChildren"}, "app1 app2"},
 		{"predicted requests count", "www1 predicted=2\nwww2 inflight=1\nwww3 workers=9 predicted=3", []string{"byBusyChildren"}, "www2 www1 www3"},
-		{"outstanding requests to a node do not count", "www1 inflight=1 outstanding=9\nwww2 inflight=2", []string{"byBusyChildren"}, "www1 www2"},
+		{"outstanding requests to a node count", "www1 inflight=1 outstanding=9\nwww2 inflight=2", []string{"byBusyChildren"}, "www2 www1"},
 	})
 }
 
@@ -65,7 +65,7 @@ func Example_byBusyChildren() {
 	explain("www1 workers=150 busy=3\nwww2 inflight=1\nphysical app1 outstanding=2", "byBusyChildren")
 	// Output:
 	// byBusyChildren
-	//   www2 (1 busy)
-	//   app1 (2 busy)
-	//   www1 (3 busy)
+	//   www2 (1 busy + 0 active)
+	//   app1 (0 busy + 2 active)
+	//   www1 (3 busy + 0 active)
 }

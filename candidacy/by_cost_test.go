@@ -50,8 +50,8 @@ func TestByCostToleratesInvalidMetrics(t *testing.T) {
 	f := candidacytest.Cluster("www1\nwww2 load=1e15\nwww3 mem=50%\nwww4 load=1")
 	f.Members[0].Node.Stats.Load1 = math.NaN()
 	f.Members[2].Node.Stats.MemAvailable = math.MaxUint64
-	if got := ordered(t, f, 1, "byCost"); got != "www3 www4 www1 www2" {
-		t.Errorf("got order %s, want www3 www4 www1 www2", got)
+	if got := ordered(t, f, 1, "byCost"); got != "www3 www4 www2 www1" {
+		t.Errorf("got order %s, want www3 www4 www2 www1", got)
 	}
 }
 
@@ -63,8 +63,8 @@ func Example_byCost() {
 	explain("www1 mem=45% load=0.31 speed=50\nwww2 mem=90% load=3 speed=100 predicted=1\nwww3 load=1\nphysical app1", "byCost")
 	// Output:
 	// byCost
-	//   www1 (cost 3.11: n 4, memory 45%, load 0.31, speed 50%, mark 4)
-	//   www3 (cost 5.41: n 4, memory 100%, load 1.00, speed 100%, mark 4)
-	//   www2 (cost 7.48: n 4, memory 90%, load 3.00 + 1 predicted, speed 100%, mark 4)
+	//   www1 (cost 3.11: n 4, memory 45%, load 0.31 + 0 active, speed 50%, mark 4)
+	//   www3 (cost 5.41: n 4, memory 100%, load 1.00 + 0 active, speed 100%, mark 4)
+	//   www2 (cost 7.48: n 4, memory 90%, load 3.00 + 0 active + 1 predicted, speed 100%, mark 4)
 	//   app1 (cost unknown)
 }

@@ -10,33 +10,35 @@ import (
 func byCPU() Spec {
 	return Spec{
 		Name: "byCPU", Usage: "byCPU",
-		Doc: "Sorts by CPU idle time, most idle first. Idle time is measured between the last " +
-			"two beats. Static servers come last and keep their order.",
+		Doc: "Sorts by CPU idle time less active requests, most idle first. Idle time is measured " +
+			"between the last two beats. Each active request subtracts its share of the member's " +
+			"capacity: 25% if that is 4. Static servers follow the nodes and keep their order. " +
+			"Failing members come last.",
 		Source: sourceWhitePaper, Example: "byCPU",
 		Make: makeByCPU,
 	}
 }
 
 func makeByCPU(*Args) Step {
-	busy := func(m *node.Member) float64 {
-		if m.Node == nil {
-			return math.Inf(1)
-		}
-		return predictedRequests(m)/float64(max(1, m.Node.Stats.CPUs)) - m.Node.Stats.CPUIdle
-	}
-	return Step{
-		Sorts: true,
-		Run:   func(_ *Request, in []*node.Member) []*node.Member { return sortBy(in, busy) },
-		First: func(_ *Request, in []*node.Member) []*node.Member { return moveMinToFront(in, busy) },
-		Note: func(_ *Request, m *node.Member) string {
+	sorter := &loadSorter{
+		load: func(s scoring, m *node.Member) float64 {
+			if m.Node == nil {
+				return math.Inf(1)
+			}
+			l, stats := s.requestLoad(m), &m.Node.Stats
+			return l.active/m.Capacity() + l.predicted/float64(max(1, stats.CPUs)) - stats.CPUIdle
+		},
+		note: func(s scoring, m *node.Member) string {
 			if m.Node == nil {
 				return "CPU idle unknown"
 			}
-			idle := fmt.Sprintf("idle %.0f%%", 100*m.Node.Stats.CPUIdle)
-			if n := predictedRequests(m); n > 0 {
-				return idle + fmt.Sprintf(" - %.0f predicted on %d CPUs", n, max(1, m.Node.Stats.CPUs))
+			l, stats := s.requestLoad(m), &m.Node.Stats
+			note := fmt.Sprintf("idle %.0f%% - %.4g active of %.4g", 100*stats.CPUIdle, l.active, m.Capacity())
+			if l.predicted > 0 {
+				note += fmt.Sprintf(" - %.0f predicted on %d CPUs", l.predicted, max(1, stats.CPUs))
 			}
-			return idle
+			return note
 		},
 	}
+	return sorter.step()
 }

@@ -19,7 +19,7 @@ func Example_byCPU() {
 	explain("www1 idle=12%\nwww2 idle=93%\nphysical app1", "byCPU")
 	// Output:
 	// byCPU
-	//   www2 (idle 93%)
-	//   www1 (idle 12%)
+	//   www2 (idle 93% - 0 active of 1)
+	//   www1 (idle 12% - 0 active of 1)
 	//   app1 (CPU idle unknown)
 }

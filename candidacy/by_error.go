@@ -19,7 +19,7 @@ func byError() Spec {
 			"farm.\n" +
 			"- Each error counts as an in-flight request for SECONDS (default 5, at most 60) or " +
 			"until the member's next success, unless the other members fail too. This affects " +
-			"byTraffic, byWater and, for static servers, byBusyChildren.\n" +
+			"byTraffic, byWater, byLoad, byCPU, byBusyChildren and byCost.\n" +
 			"- Overdue requests also count as extra load, so a stalled or slow member stops " +
 			"receiving new requests.\n\n" +
 			"Errors are failed connections, timeouts, responses that are truncated, too large or " +

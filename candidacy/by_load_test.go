@@ -54,7 +54,7 @@ func TestSortLargeFarm(t *testing.T) {
 func TestSortsIsSetOnlyForSharedMetrics(t *testing.T) {
 	for _, s := range candidacy.Builtin().Specs() {
 		step := candidacytest.Step(candidacy.Builtin(), s.Example)
-		want := slices.Contains([]string{"byLoad", "byCPU", "byBusyChildren", "byCost", "byStat"}, s.Name)
+		want := s.Name == "byStat"
 		if step.Sorts != want {
 			t.Errorf("%s: Sorts = %v, want %v", s.Name, step.Sorts, want)
 		}
@@ -79,12 +79,12 @@ func TestInvalidBiasIsRejected(t *testing.T) {
 }
 
 func Example_byLoad() {
-	explain("self www1 load=0.7\nwww2 load=0.31\nwww3 load=4\nphysical app1", "byLoad 0.5")
+	explain("self www1 load=0.7\nwww2 load=0.31 outstanding=2\nwww3 load=4\nphysical app1", "byLoad 0.5")
 	// Output:
 	// byLoad 0.5
-	//   www1 (load 0.70 - 0.5 for this host)
-	//   www2 (load 0.31)
-	//   www3 (load 4.00)
+	//   www1 (load 0.70 + 0 active - 0.5 for this host)
+	//   www2 (load 0.31 + 2 active)
+	//   www3 (load 4.00 + 0 active)
 	//   app1 (load unknown)
 }
 

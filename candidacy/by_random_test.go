@@ -72,6 +72,6 @@ func ExampleChain_Select() {
 	farm := candidacytest.Cluster("self balancer\nwww1 load=3\nwww2 load=0.5\nwww3 age=9s load=0.1")
 	req := candidacytest.Request(farm)
 	left := chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
-	fmt.Println(len(left), "left, of two that byAge kept")
-	// Output: 1 left, of two that byAge kept
+	fmt.Println(left[0].Name)
+	// Output: www2
 }

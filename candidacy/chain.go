@@ -70,6 +70,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 	c.dropCounts = make([]atomic.Uint64, len(c.steps))
 	c.preparedKey = unique.Make(chainIdentity{r, fmt.Sprintf("%q", c.stepTexts)})
 	c.preferOnlyLiveMembers()
+	c.adaptToLoadSorters()
 	c.planShortcuts()
 	return c, nil
 }
@@ -89,6 +90,23 @@ func (c *Chain) preferOnlyLiveMembers() {
 		s.Run = func(req *Request, in []*node.Member) []*node.Member {
 			live := func(m *node.Member) bool { return !limit.exceededBy(m, req.Now) }
 			return run(req, filterOrKeepAll(in, live))
+		}
+	}
+}
+
+// adaptToLoadSorters makes byLogWindow leave two candidates for the steps that sort by current load
+// to compare. If the chain redirects, no request becomes active, so they sort by the beats alone.
+func (c *Chain) adaptToLoadSorters() {
+	redirects := slices.ContainsFunc(c.stepTexts, func(text string) bool {
+		return strings.HasPrefix(strings.TrimSpace(text), "HTTPRedirect")
+	})
+	sorterFollows := false
+	for i, s := range slices.Backward(c.steps) {
+		switch {
+		case s.sortsByCurrentLoad:
+			c.steps[i].Sorts, sorterFollows = redirects, true
+		case s.isLogWindow && sorterFollows:
+			c.steps[i] = newLogWindow(2)
 		}
 	}
 }

@@ -184,7 +184,7 @@ func TestExplainReportsEachStep(t *testing.T) {
 	want := []string{
 		"removeSelf: www2/ www3/ www4/ -www1/is this host",
 		"byAge  6: www3/age 0s www4/age 0s -www2/older than 6s: age 7s",
-		"byLoad: www4/load 2.00 www3/load 3.00",
+		"byLoad: www4/load 2.00 + 0 active www3/load 3.00 + 0 active",
 		"byLogWindow: www4/ -www3/not among the first log2(n)",
 	}
 	if !slices.Equal(got, want) {

@@ -33,7 +33,7 @@ var manualIndex = []struct{ purpose, names string }{
 
 // manualExamples holds the manual's example chain for each function.
 var manualExamples = map[string][]string{
-	"addPrediction":      {"byAge", "byRandom", "byLogWindow", "byLoad", "addPrediction", "orElse"},
+	"addPrediction":      {"byAge", "byRandom", "byLogWindow", "byLoad", "addPrediction", "HTTPRedirectToIP"},
 	"addSelf":            {"removeSelf", "byAge", "byRandom", "byLogWindow", "addSelf", "byLoad 0.5"},
 	"addSession":         {"bySession srv", "auto", "addSession srv Max-Age=86400"},
 	"byAge":              {"byAge 10s", "byTraffic"},

@@ -67,6 +67,8 @@ type Step struct {
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.
 	isPreference bool
+	// sortsByCurrentLoad marks the step of a loadSorter, and isLogWindow that of byLogWindow.
+	sortsByCurrentLoad, isLogWindow bool
 }
 
 // Ahead says whether a step that at most drops candidates can be precomputed by [Chain.Prepare].

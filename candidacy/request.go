@@ -42,7 +42,8 @@ type Request struct {
 	// session. Such a request is never hedged, however long it takes.
 	Bound bool
 
-	// Predict is set by a step to add the request to the chosen member's reported load.
+	// Predict is set by a step to add the request to the chosen member's reported load, if it is
+	// redirected. A proxied request counts as active instead.
 	Predict bool
 
 	// Limit is set by a step to let the chosen member's agent refuse the request if it has more

@@ -49,14 +49,14 @@ func TestTraceOfAMember(t *testing.T) {
 		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
 		h := l.agent("front", frontAddr, s)
 		for name, want := range map[string][]string{
-			"www1": {"www1 5/5 (a recent connection attempt failed), removeSelf 4/4, byAge 3/3 (age 0s), addSelf 3/4, byLoad 2/4 (load 0.50), " +
-				"byHostname 1/3: chosen"},
-			"10.0.0.3:80": {"www2 2/5, removeSelf 1/4, byAge 1/3 (age 0s), addSelf 1/4, byLoad 4/4 (load 3.00), byHostname 3/3"},
+			"www1": {"www1 5/5 (a recent connection attempt failed), removeSelf 4/4, byAge 3/3 (age 0s), addSelf 3/4, " +
+				"byLoad 4/4 (load 0.50 + 0 active, avoided: requests fail), byHostname 3/3"},
+			"10.0.0.3:80": {"www2 2/5, removeSelf 1/4, byAge 1/3 (age 0s), addSelf 1/4, byLoad 3/4 (load 3.00 + 0 active), byHostname 2/3"},
 			"www4":        {"www4 4/5, removeSelf 3/4, byAge 0/3 (older than 6s: age 8s)"},
-			"front": {"front 1/5, removeSelf 0/4 (is this host), addSelf 4/4 back, byLoad 1/4 (load 0.00), " +
+			"front": {"front 1/5, removeSelf 0/4 (is this host), addSelf 4/4 back, byLoad 1/4 (load 0.00 + 0 active), " +
 				"byHostname 0/3 (does not match)"},
 			"drains":              {"drains 0/5 (draining)"},
-			idOf("www3").String(): {"www3 3/5, removeSelf 2/4, byAge 2/3 (age 0s), addSelf 2/4, byLoad 3/4 (load 2.00), byHostname 2/3"},
+			idOf("www3").String(): {"www3 3/5, removeSelf 2/4, byAge 2/3 (age 0s), addSelf 2/4, byLoad 2/4 (load 2.00 + 0 active), byHostname 1/3: chosen"},
 			"nobody":              nil,
 			"":                    nil,
 		} {

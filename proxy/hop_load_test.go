@@ -525,8 +525,8 @@ func TestFullQueueOnAHop(t *testing.T) {
 	})
 }
 
-// The balancing step "predict" must count the requests sent to a node since that node's last
-// heartbeat.
+// The balancing step "predict" must count the requests redirected to a node since that node's last
+// heartbeat. Proxied requests already count as active.
 func TestPrediction(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
@@ -542,12 +542,11 @@ func TestPrediction(t *testing.T) {
 			chain     []string
 			want      int64
 		}{
-			{"a node", "www1", []string{"order www1 www2", "predict"}, 1},
-			{"once more", "www1", []string{"order www1", "predict"}, 2},
-			{"a chain without predict", "www1", []string{"order www1"}, 2},
+			{"a proxied request", "www1", []string{"order www1 www2", "predict"}, 0},
 			{"a redirect", "www2", []string{"order www2", "predict", "redirect www2"}, 1},
-			{"a node that cannot be connected to", "dead", []string{"order dead", "predict"}, 1},
-			{"a static server, which has no heartbeats", "p", []string{"order p", "predict"}, 0},
+			{"once more", "www2", []string{"order www2", "predict", "redirect www2"}, 2},
+			{"a chain without predict", "www2", []string{"order www2", "redirect www2"}, 2},
+			{"a static server, which has no heartbeats", "p", []string{"order p", "predict", "redirect p"}, 0},
 			{"nobody", "www3", []string{"order nobody", "predict"}, 0},
 		} {
 			a.front.SetSite(l.toWeb(tc.chain...))

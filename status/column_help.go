@@ -13,7 +13,7 @@ const (
 	helpFlags     = "a static server's manual switch, health, and whether its pushed statistics are current"
 	helpSpare     = "members that could fail without overloading the others"
 	helpFallback  = "requests for which no member was available, and how the agent handles them"
-	helpPerBeat   = "requests per member between two heartbeats; above 5, sorting by load causes bursts"
+	helpPerBeat   = "requests per member between two heartbeats; above 5, sorting by raw load causes bursts"
 )
 
 func (v *View) latencyHelp() string {

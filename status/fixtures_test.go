@@ -90,7 +90,7 @@ func seedInfo() Info {
 		Started: now.Add(-26 * time.Hour), ConfigPath: "/etc/backhand/backhand.toml", ConfigHash: 0xc0ffee,
 		Routes: []Route{
 			{
-				Name: "/", Farm: "web", Chain: []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}, Sorts: true,
+				Name: "/", Farm: "web", Chain: []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"},
 				WhenEmpty: "503", Requests: 1000, Empty: 2, Dropped: []uint64{0, 998, 0, 1540, 0},
 			},
 			{

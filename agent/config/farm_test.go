@@ -381,9 +381,9 @@ member = [ { name = 'x', url = 'http://x' } ]`,
 		{
 			"a chain that has nothing to choose from", engine + `[[farm]]
 name = 'a'
-chain = ['byRandom', 'byLogWindow', 'byBusyChildren']
+chain = ['byRandom', 'byLogWindow', 'byTraffic']
 member = [ { name = 'x', url = 'http://x' }, { name = 'y', url = 'http://y' } ]`,
-			[]string{`6: farm.chain: "byBusyChildren" comes after "byLogWindow", ` +
+			[]string{`6: farm.chain: "byTraffic" comes after "byLogWindow", ` +
 				"which leaves only one candidate: move it earlier or remove it"},
 		},
 		{

@@ -65,8 +65,8 @@ accept = [
 path = '/'
 farm = 'web'
 chain = ['byAge 6',
-'byLoad']`,
-			[]string{trust, `9: route.chain: "byLoad" sorts by a metric that all nodes share, so ` +
+'byStat load1']`,
+			[]string{trust, `9: route.chain: "byStat load1" sorts by a metric that all nodes share, so ` +
 				"between beats they all choose the same member; " +
 				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
@@ -74,8 +74,8 @@ chain = ['byAge 6',
 			"a shuffle that the sort undoes", head + `[[route]]
 path = '/'
 farm = 'web'
-chain = ['byAge 6', 'byRandom', 'byCPU']`,
-			[]string{trust, `8: route.chain: "byCPU" sorts by a metric that all nodes share, so ` +
+chain = ['byAge 6', 'byRandom', 'byStat load1']`,
+			[]string{trust, `8: route.chain: "byStat load1" sorts by a metric that all nodes share, so ` +
 				"between beats they all choose the same member; " +
 				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
@@ -83,31 +83,30 @@ chain = ['byAge 6', 'byRandom', 'byCPU']`,
 			"a window before the shuffle", head + `[[route]]
 path = '/'
 farm = 'web'
-chain = ['byAge 6', 'byLogWindow', 'byRandom', 'byCost']`,
-			[]string{trust, `8: route.chain: "byCost" sorts by a metric that all nodes share, so ` +
+chain = ['byAge 6', 'byLogWindow', 'byRandom', 'byExpr load1']`,
+			[]string{trust, `8: route.chain: "byExpr load1" sorts by a metric that all nodes share, so ` +
 				"between beats they all choose the same member; " +
 				`add "byRandom" and "byLogWindow" before it, or replace the chain with "auto"`},
 		},
 		{
-			"the seed chain", head + `[[route]]
+			"a raw metric after a window", head + `[[route]]
 path = '/'
 farm = 'web'
 chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow',
-'byLoad']`,
-			[]string{trust, `9: route.chain: "byLoad" sorts by a metric that all nodes share: ` +
+'byStat load1']`,
+			[]string{trust, `9: route.chain: "byStat load1" sorts by a metric that all nodes share: ` +
 				"above about five requests per member per gossip.interval (REQ/BEAT in 'backhand " +
-				`status'), they choose the same few members; add "byTraffic" after it or, ` +
-				`to keep choosing by load average, "addPrediction" and "orElse"`},
+				`status'), they choose the same few members; use "auto" to avoid this`},
 		},
 		{
-			"the classic chain with the recommended steps", head + `[[route]]
+			"the classic chain, and a raw metric whose order is replaced", head + `[[route]]
 path = '/'
 farm = 'web'
-chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'byTraffic']
+chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byStat load1', 'byTraffic']
 [[route]]
 path = '/by-load'
 farm = 'web'
-chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad', 'addPrediction', 'orElse']`,
+chain = ['removeSelf', 'byAge 6', 'byRandom', 'byLogWindow', 'byLoad']`,
 			[]string{trust},
 		},
 		{"sorting by local metrics", head + `[[route]]
@@ -150,7 +149,7 @@ path = '/'
 farm = 'x'
 chain = ['byRandom', 'byLogWindow', 'bySession', 'byBusyChildren']`,
 			[]string{`8: route.chain: "bySession" comes after "byLogWindow", ` +
-				"which leaves only one candidate: move it earlier or remove it"},
+				"which may drop the member that holds the session: move it earlier"},
 		},
 		{"a step after a window of four", `cluster = 'web'
 [[farm]]
@@ -159,7 +158,7 @@ member = [{ name = 'a', url = 'http://a' }, { name = 'b', url = 'http://b' }, { 
 [[route]]
 path = '/'
 farm = 'x'
-chain = ['byRandom', 'byLogWindow', 'byBusyChildren']`, nil},
+chain = ['byRandom', 'byLogWindow', 'byTraffic']`, nil},
 		{"a step after a window of unknown size", head + `[[route]]
 path = '/'
 farm = 'web'
@@ -175,7 +174,7 @@ member = [{ name = 'a', url = 'http://a' }]
 [[route]]
 path = '/'
 farm = 'x'
-chain = ['byRandom', 'byLogWindow', 'byBusyChildren']`, nil},
+chain = ['byRandom', 'byLogWindow', 'byTraffic']`, nil},
 		{"the implicit default chain", head + `[[route]]
 path = '/'
 farm = 'web'`, []string{trust}},
@@ -296,7 +295,7 @@ gossip.accept = ["10.58.4.0/24"]
 [[route]]
 path = "/"
 farm = "web"
-chain = ["byAge 6", "byLoad"]
+chain = ["byAge 6", "byStat load1"]
 [[listen]]
 address = "127.0.0.1:80"`, host(), ForRun())
 	if len(c.Warnings) > 0 {

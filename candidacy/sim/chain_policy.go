@@ -77,9 +77,6 @@ func (c *chainChooser) choose(f *front, r *request) int32 {
 		return noMember
 	}
 	m := left[0]
-	if c.req.Predict {
-		m.Live.Predict(m.Node.Sequence)
-	}
 	r.hasLimit = c.req.Limit > 0 && len(left) > 1 && r.refusals < min(c.req.Hops, c.sim.maxTries-1)
 	if r.hasLimit {
 		r.limit = c.req.Limit

@@ -46,9 +46,9 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// With 10 load balancers, the classic mod_backhand chain makes all of them choose the same members
-// at the same time. The "auto" chain must avoid that. The test is a shortened run of the example
-// scenario herd.toml.
+// With 10 load balancers, sorting by the raw load average makes all of them choose the same members
+// at the same time. "auto" and the classic chain must avoid that. The test is a shortened run of
+// the example scenario herd.toml.
 func TestAutoAvoidsHerding(t *testing.T) {
 	lab.Long(t)
 	text, err := os.ReadFile("../../contrib/examples/herd.toml")
@@ -61,8 +61,11 @@ func TestAutoAvoidsHerding(t *testing.T) {
 	for _, r := range runScenario(t, s).Rows {
 		means[r.Policy] = r.Mean
 	}
-	if herd, chance := means["seed chain"], means["random"]; herd < 10*chance {
-		t.Errorf("classic chain: got mean %.0f ms, want at least 10 times that of random (%.0f ms)", herd, chance)
+	if herd, chance := means["raw load average"], means["random"]; herd < 10*chance {
+		t.Errorf("raw load average: got mean %.0f ms, want at least 10 times that of random (%.0f ms)", herd, chance)
+	}
+	if classic, leastconn := means["classic chain"], means["leastconn"]; classic == 0 || classic > 1.1*leastconn {
+		t.Errorf("classic chain: got mean %.1f ms, want within 10%% of leastconn (%.1f ms)", classic, leastconn)
 	}
 	if auto, ideal := means["auto"], means["ideal"]; auto > 1.05*ideal {
 		t.Errorf("auto: got mean %.1f ms, want within 5%% of the ideal (%.1f ms)", auto, ideal)

@@ -103,7 +103,7 @@ func TestOrderOfPolicies(t *testing.T) {
 	s.Policies = append(s.Policies,
 		Policy{Name: "auto", Chain: []string{"auto"}}, Policy{Name: "c3", Rival: "c3"},
 		Policy{Name: "two-choices", Rival: "two-choices"}, Policy{Name: "random", Rival: "random"},
-		Policy{Name: "herd", Chain: []string{"byAge 6", "byRandom", "byLogWindow", "byBusyChildren"}})
+		Policy{Name: "herd", Chain: []string{"byAge 6", "byRandom", "byLogWindow", "byStat in_flight"}})
 	means := map[string]float64{}
 	for _, r := range runScenario(t, s).Rows {
 		means[r.Policy] = r.Mean

@@ -247,6 +247,20 @@ func (l *loadRun) more(t *testing.T, n int) {
 	})
 }
 
+// waitForOrigin waits until the origin serves a new request. After failures, that takes a trial.
+func (l *loadRun) waitForOrigin(t *testing.T, label string) {
+	t.Helper()
+	start := time.Now()
+	lab.Eventually(t, 15*time.Second, func() error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if !slices.ContainsFunc(l.results, func(r result) bool { return r.label == label && r.at.After(start) }) {
+			return fmt.Errorf("%s has served no request", label)
+		}
+		return nil
+	})
+}
+
 // check fails the test for every failed request that was sent after the given time. It returns how
 // many of the requests since that time each origin served.
 func check(t *testing.T, results []result, since time.Time) map[string]int {
@@ -283,11 +297,12 @@ func TestSeedClusterOnRealHosts(t *testing.T) {
 
 func (c *seedCluster) spread(t *testing.T) {
 	l := c.startLoad(t, http.MethodGet)
-	l.more(t, 300)
+	// The hosts share a load average, but announce a change up to a beat apart. Span several beats.
+	l.more(t, 600)
 	by := check(t, l.end(), time.Time{})
 	for _, h := range c.members {
-		if by[h.Name] < 30 {
-			t.Errorf("%s served %d of 300 requests, want at least 30; all: %v", h.Name, by[h.Name], by)
+		if by[h.Name] < 60 {
+			t.Errorf("%s served %d of 600 requests, want at least 60; all: %v", h.Name, by[h.Name], by)
 		}
 	}
 }
@@ -386,6 +401,7 @@ func (c *seedCluster) originStops(t *testing.T) {
 	l.more(t, 200)
 	c.origins[0].Start(c.t) // it outlives this subtest
 	c.waitFor(t, map[string]status.State{victim: status.Up})
+	l.waitForOrigin(t, victim)
 	l.more(t, 200)
 	// Apache closes its idle connections, and may do so just as a POST arrives. The agent cannot know
 	// that it was not processed, and must not repeat it. Each of the four clients can lose one.
@@ -426,6 +442,7 @@ func (c *seedCluster) cable(t *testing.T) {
 	healed := time.Now()
 	c.lab.Heal(victim.Number)
 	c.waitFor(t, map[string]status.State{victim.Name: status.Up})
+	l.waitForOrigin(t, victim.Name)
 	l.more(t, 200)
 	results := l.end()
 	check(t, results, judged)

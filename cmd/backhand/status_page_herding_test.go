@@ -58,7 +58,7 @@ member = [ { name = "app1", url = %[3]q } ]
 [[route]]
 path  = "/"
 farm  = "web"
-chain = ["byLoad"]
+chain = ["byStat load1"]
 [[listen]]
 address = %[1]q
 `, strings.TrimPrefix(url, "http://"), filepath.Join(t.TempDir(), "state"), origin.URL))

@@ -109,6 +109,7 @@ func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 		f.Self = m
 	}
 	eligible := m.Unfit() == "" && f.Standing.Fit()
+	m.Live.recordBeat(m.Node)
 	m.Live.updateEligibility(m, eligible, s.Taken)
 	switch {
 	case eligible:
