@@ -44,8 +44,8 @@ func (p policy) Steps() []string {
 	return p.chain
 }
 
-// seedChain returns mod_backhand's example chain. seedBusyChain replaces its one-minute load
-// average with the in-flight request count, which does not lag.
+// seedChain returns mod_backhand's example chain. seedBusyChain ignores the load average, and sorts
+// by active requests alone.
 func seedChain() []string {
 	return []string{"removeSelf", "byAge 6", "byRandom", "byLogWindow", "byLoad"}
 }
