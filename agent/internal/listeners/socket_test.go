@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	_ "backhand/gossip/gossiptest/lab" // keeps t.TempDir short enough for a socket
 )
 
 func TestPausableListener(t *testing.T) {
