@@ -83,7 +83,10 @@ func (g *Guard) Judge(
 		}
 		var objection rollout.Objection
 		if !b.WantsDrain {
-			objection = g.judgeRelease(f, host, now)
+			var failing *node.Node
+			if objection, failing = g.judgeRelease(f, host, now); failing != nil {
+				r.Member = rollout.HashID(failing.ID.String())
+			}
 		}
 		if isRouted(f.Name) && f.Others.Candidates == 0 {
 			objection = max(objection, g.judgeRemoval(ctx, f, host, b, now))
@@ -106,7 +109,7 @@ func FindMember(f *node.Farm, id node.ID) *node.Member {
 }
 
 // judgeRelease looks for a member that was just deployed, and fails where host does not.
-func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o rollout.Objection) {
+func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o rollout.Objection, failing *node.Node) {
 	for _, m := range f.Members {
 		if m == host || m.Node == nil || hasLeft(m) || isSilent(m, now) {
 			continue
@@ -117,12 +120,12 @@ func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o 
 		}
 		switch _, excess := m.Live.Failures(host.Live, since); {
 		case isOriginDown(m) || excess >= minFailures:
-			return rollout.BadRelease
+			return rollout.BadRelease, m.Node
 		case excess > 0 && now.Sub(since) < suspicionTime:
 			o = rollout.Undecided
 		}
 	}
-	return o
+	return o, nil
 }
 
 // judgeRemoval objects if host works, and no other working member stays in service.

@@ -197,7 +197,7 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 }
 
 func TestRepliesReachEveryToken(t *testing.T) {
-	for objection, beats := range map[Objection]uint64{NoObjection: 4, LastMember: 9} {
+	for objection, beats := range map[Objection]uint64{NoObjection: 4, LastMember: 10} {
 		var replies []Reply
 		for token := uint64(201); token > 0; token-- {
 			replies = append(replies, Reply{Report{Token: token, Objection: objection}, true, token > 1})
@@ -237,7 +237,7 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 
 func FuzzParseBeat(f *testing.F) {
 	f.Add(Beat{Step: Waiting, Ticket: 1, Token: 2, Failure: 3, Acks: []uint64{4, 5}}.Encode())
-	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2}}, Stall: Delay{"a", "b"}}.Encode())
+	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2, 3}}, Stall: Delay{"a", "b"}}.Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)

@@ -47,9 +47,13 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 		case Undecided:
 			return Delay{Cause: fmt.Sprintf("%s is checking the other members of farm %s", r.from, farm)}
 		case BadRelease:
+			member := "a member of farm " + farm
+			if i := slices.IndexFunc(v.Peers, func(p Peer) bool { return HashID(p.ID) == r.Member }); i >= 0 {
+				member = v.Peers[i].Name
+			}
 			return Delay{
-				fmt.Sprintf("%s reports that a member of farm %s has been failing since its deployment", r.from, farm),
-				"find it with 'backhand status' there, and repair it or roll it back with 'backhand deploy'",
+				fmt.Sprintf("%s has been failing since its deployment, according to %s", member, r.from),
+				"see 'backhand errors', and repair or roll back that host with 'backhand deploy'",
 			}
 		default:
 			return Delay{
