@@ -67,7 +67,7 @@ type Step struct {
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.
 	isPreference bool
-	// sortsByCurrentLoad marks the step of a loadSorter, and isLogWindow that of byLogWindow.
+	// sortsByCurrentLoad marks a loadSorter's step, and isLogWindow marks byLogWindow.
 	sortsByCurrentLoad, isLogWindow bool
 }
 
