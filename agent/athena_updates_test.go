@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -68,6 +70,32 @@ func TestAthenaThousandUpdatesASecondReachASecondAgent(t *testing.T) {
 	})
 	t.Logf("%d updates in %v, %.0f/s; the second agent lagged by at most %d updates and caught up %v after the last", sent,
 		took.Round(time.Millisecond), float64(sent)/took.Seconds(), u.behind, time.Since(start).Round(time.Millisecond))
+}
+
+// startHearing runs an agent that serves the Athena API and receives multicast beats on lo.
+func startHearing(t *testing.T, cluster, name, text string) *asked {
+	t.Helper()
+	f, engine := prepare(t, ""), freePort(t)
+	f.dir = filepath.Join(t.TempDir(), name)
+	f.write(fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = \"{listen}\"\nstate_dir = %q\n[gossip]\n"+
+		"send = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = \"{listen}\"\n"+
+		"[athena]\nlisten = %q\n%s", cluster, name, f.dir, engine, text))
+	if err := f.open(Options{}); err != nil {
+		t.Fatal(err)
+	}
+	f.run()
+	return &asked{f, "http://" + engine}
+}
+
+// The knows helper waits until the agent has discovered the named node.
+func (a *asked) knows(name string) {
+	a.t.Helper()
+	a.eventually(func() error {
+		if !slices.ContainsFunc(a.Snapshot().Nodes, func(n *node.Node) bool { return n.Name == name }) {
+			return fmt.Errorf("node %s has not been discovered", name)
+		}
+		return nil
+	})
 }
 
 // lastOf returns the sequence number of the last update for member i, given the total number of

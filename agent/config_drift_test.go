@@ -68,25 +68,6 @@ func TestConfigDriftFinding(t *testing.T) {
 	}
 }
 
-// hasFinding waits until the agent reports a finding of the given kind that contains want. If want
-// is empty, it waits until there is no such finding.
-func (f *fixture) hasFinding(kind, want string) {
-	f.t.Helper()
-	f.eventually(func() error {
-		v, err := f.client().View(f.t.Context())
-		got := ""
-		for _, found := range v.Findings {
-			if found.Kind == kind {
-				got += found.Text
-			}
-		}
-		if err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
-			return fmt.Errorf("findings of kind %s: %q, want %q (%v)", kind, got, want, err)
-		}
-		return nil
-	})
-}
-
 func TestAccessRulesAcrossTwoAgents(t *testing.T) {
 	const routes = `
 [[route]]
@@ -105,45 +86,28 @@ inherit = false
 path = "/admin/export"
 farm = "web"
 `
-	const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '100ms'\n"
-	a, b := freePort(t), freePort(t)
-	frontFile := "{head}" + fmt.Sprintf(gossip, a, b) + routes
-	memberFile := fmt.Sprintf(gossip, b, a) + fmt.Sprintf("[[serve]]\nfarm = 'web'\norigin = %q\n", origin(t, "app").URL)
-	front, member := start(t, frontFile, Options{}), start(t, "{head}"+memberFile, Options{})
-	responds := func(f *fixture, path string, want int) {
-		t.Helper()
-		f.eventually(func() error {
-			if got, body, err := get(f.url + path); got != want {
-				return fmt.Errorf("%s: %d %s %v, want %d", path, got, body, err, want)
-			}
-			return nil
-		})
-	}
-	reload := func(f *fixture, text string) {
-		t.Helper()
-		if f.write(text); f.Reload() != nil {
-			t.Fatal(f.logged())
+	simulate(t, 1, func(c *simCluster) {
+		c.unicast, c.noKeys = true, true
+		front, member := c.addAgent("lb", routes), c.addWebAgent("www", "")
+		front.wantStatus("/admin", 403)
+		front.wantStatus("/admin/health", 200)
+		front.wantStatus("/admin/export", 200)
+		front.wantFinding(findingAccess, "route.allow does not apply to GET http://example.com/admin/export")
+		front.reload(routes + "inherit = true\n")
+		front.wantStatus("/admin/export", 403)
+		front.wantFinding(findingAccess, "")
+		if e, err := ExplainFile(front.agent.config.Load(), Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {
+			c.errorf("/cart goes to %s by %v: %v", e.Farm, e.Chain, err)
 		}
-	}
 
-	responds(front, "/admin", 403)
-	responds(front, "/admin/health", 200)
-	responds(front, "/admin/export", 200)
-	front.hasFinding(findingAccess, "route.allow does not apply to GET "+strings.Replace(front.url, "127.0.0.1", "example.com", 1)+"/admin/export")
-	reload(front, frontFile+"inherit = true\n")
-	responds(front, "/admin/export", 403)
-	front.hasFinding(findingAccess, "")
-	if e, err := ExplainFile(front.config.Load(), Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {
-		t.Errorf("/cart goes to %s by %v: %v", e.Farm, e.Chain, err)
-	}
-
-	responds(member, "/admin", 200)
-	front.hasFinding(findingAccessDiffers, strings.TrimPrefix(member.url, "http://")+", no rules")
-	member.hasFinding(findingAccessDiffers, strings.TrimPrefix(front.url, "http://"))
-	reload(member, "{head}clients = false\n"+memberFile)
-	responds(member, "/admin", 403)
-	responds(member, "/backhand/", 200)
-	responds(front, "/cart", 200)
-	front.hasFinding(findingAccessDiffers, "")
-	member.hasFinding(findingAccessDiffers, "")
+		member.wantStatus("/admin", 200)
+		front.wantFinding(findingAccessDiffers, "10.0.0.2:80, no rules")
+		member.wantFinding(findingAccessDiffers, "10.0.0.1:80")
+		member.reload("clients = false\n" + member.settings)
+		member.wantStatus("/admin", 403)
+		member.wantStatus("/backhand/", 200)
+		front.wantStatus("/cart", 200)
+		front.wantFinding(findingAccessDiffers, "")
+		member.wantFinding(findingAccessDiffers, "")
+	})
 }

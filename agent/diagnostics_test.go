@@ -1,13 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,50 +15,44 @@ import (
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
-	"backhand/gossip/wire"
 )
 
 func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
-	t.Parallel()
-	web := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the web server got %s %s", r.Method, r.URL) }))
-	t.Cleanup(web.Close)
-	keys := t.TempDir() + "/keys"
-	if err := os.WriteFile(keys, []byte(keyText(wire.NewKey(1))), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct{ gossip, accept, address, farm, want string }{
-		"healthy":                                 {"", "127.0.0.0/8", "{listen}", "web", "works"},
-		"healthy with keys":                       {fmt.Sprintf("keys = %q", keys), "127.0.0.0/8", "{listen}", "web", "works"},
-		"the node does not accept this agent":     {"", "127.9.9.9/32", "{listen}", "web", "lists this host in gossip.accept"},
-		"nothing listens on the node's port":      {"", "127.0.0.0/8", "127.0.0.1:1", "web", "connection refused"},
-		"a web server listens on the node's port": {"", "127.0.0.0/8", origin(t, "other").Listener.Addr().String(), "web", "is not its agent"},
-		"the route's farm is a typo":              {"", "127.0.0.0/8", "{listen}", "wbe", `did you mean "web"`},
+	const address = ":80'\nannounce_only" // the end of node.address
+	for name, tt := range map[string]struct {
+		keys       bool
+		edits      []string
+		farm, want string
+	}{
+		"healthy":                                 {false, nil, "web", "works"},
+		"healthy with keys":                       {true, nil, "web", "works"},
+		"the node does not accept this agent":     {false, []string{"10.0.0.0/24", "10.0.0.2/32"}, "web", "lists this host in gossip.accept"},
+		"nothing listens on the node's port":      {false, []string{address, ":1'\nannounce_only"}, "web", "connection refused"},
+		"a web server listens on the node's port": {false, []string{address, ":81'\nannounce_only"}, "web", "is not its agent"},
+		"the route's farm is a typo":              {false, nil, "wbe", `did you mean "web"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			here, there := freePort(t), freePort(t)
-			gossip := "[gossip]\nlisten = %q\npeers = [%q]\naccept = [%q]\ninterval = \"200ms\"\n" + c.gossip + "\n"
-			front := start(t, fmt.Sprintf("{head}"+gossip+"[[route]]\npath = \"/\"\nfarm = %q\n", here, there, "127.0.0.0/8", c.farm), Options{})
-			member := prepare(t, "")
-			member.write(fmt.Sprintf("cluster = \"test\"\n[node]\nname = \"www2\"\naddress = %q\nstate_dir = %q\n[[listen]]\naddress = \"{listen}\"\n"+
-				gossip+"[[serve]]\nfarm = \"web\"\norigin = %q\nweight = 0.25\n", c.address, member.dir, there, here, c.accept, web.URL))
-			if err := member.open(Options{Version: "v1.2.3"}); err != nil {
-				t.Fatal(err)
-			}
-			member.run()
-			front.eventually(func() error {
-				all, err := front.client().Try(t.Context())
+			simulate(t, 1, func(c *simCluster) {
+				c.noKeys = !tt.keys
+				front, member := c.addAgent("www1", strings.Replace(routeToWeb, "web", tt.farm, 1)), c.addHost("www2")
+				(&simApp{host: member, addr: "10.0.0.2:81"}).listen()
+				member.edits, member.version = tt.edits, "v1.2.3"
+				member.settings = member.serve(func(_ http.ResponseWriter, r *http.Request) {
+					c.errorf("the web server got %s %s", r.Method, r.URL)
+				}) + "weight = 0.25\n"
+				member.start()
+				time.Sleep(3 * time.Second)
+				all, err := front.client().Try(c.ctx)
 				if err != nil || len(all) == 0 {
-					return fmt.Errorf("got no probe results: %v", err)
+					c.t.Fatalf("got no probe results: %v", err)
 				}
-				if got := all[0].Problem + all[0].Remedy; !strings.Contains(got, c.want) && (got != "" || c.want != "works") {
-					return fmt.Errorf("%+v, want %s", all, c.want)
+				if got := cmp.Or(all[0].Problem+all[0].Remedy, "works"); !strings.Contains(got, tt.want) {
+					c.errorf("%+v, want %s", all, tt.want)
 				}
-				return nil
+				if m := front.agent.Snapshot().Farm("web").Members[0]; m.Weight() != 0.25 || m.Node.Release != "v1.2.3" {
+					c.errorf("the load balancer sees weight %v and version %q, want 0.25 and v1.2.3", m.Weight(), m.Node.Release)
+				}
 			})
-			if m := front.snapshot.Load().Farm("web").Members[0]; m.Weight() != 0.25 || m.Node.Release != "v1.2.3" {
-				t.Errorf("the load balancer sees weight %v and version %q, want 0.25 and v1.2.3", m.Weight(), m.Node.Release)
-			}
 		})
 	}
 }

@@ -111,6 +111,25 @@ func (f *fixture) ended() error {
 	}
 }
 
+func (f *fixture) stopAndWait() {
+	f.t.Helper()
+	if f.stop(); f.ended() != nil {
+		f.t.Fatal(f.ended())
+	}
+}
+
+// startAgain starts a new agent with the file and state directory of a stopped one.
+func (f *fixture) startAgain() *fixture {
+	f.t.Helper()
+	again := prepare(f.t, "")
+	again.file, again.dir, again.url = f.file, f.dir, f.url
+	if err := again.open(Options{}); err != nil {
+		f.t.Fatal(err)
+	}
+	again.run()
+	return again
+}
+
 func (f *fixture) client() *Client { return NewClient(f.dir) }
 
 // findingsExceptPauses returns the agent's findings. A busy machine can pause any test.

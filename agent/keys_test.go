@@ -13,9 +13,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"backhand/agent/config"
-	"backhand/candidacy"
 	"backhand/gossip"
-	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 	"backhand/status"
 )
@@ -246,73 +244,59 @@ func TestKeyFileOfARunningAgent(t *testing.T) {
 // Adding or replacing keys on a single host must not cut it off from the cluster. The agent
 // postpones the change until the other hosts have the keys too, or until an operator forces it.
 func TestKeyChangeCannotPartitionCluster(t *testing.T) {
-	lab.Long(t)
-	t.Parallel()
-	c := startKeyCluster(t)
-	all, one, two := []int{0, 1, 2}, wire.NewKey(1), wire.NewKey(2)
-	host := c.agents[1]
-	finds := func(kind, want string) {
-		c.t.Helper()
-		c.eventually(func() error {
-			found := host.findings(time.Now())
-			if !slices.ContainsFunc(found, func(f status.Finding) bool { return f.Kind == kind && strings.Contains(f.Text, want) }) {
-				return fmt.Errorf("no finding %s about %q: %+v", kind, want, found)
-			}
-			return nil
-		})
-	}
-	const lost = "these keys would cut this agent off from other agents: www1, www3; " + keyRolloutAdvice
-	c.step("the first key in the default mode", func() {
+	simulate(t, 1, func(sim *simCluster) {
+		c := startKeyCluster(sim)
+		all, one, two := []int{0, 1, 2}, wire.NewKey(1), wire.NewKey(2)
+		host := c.hosts[1]
+		const lost = "these keys would cut this agent off from other agents: www1, www3; " + keyRolloutAdvice
+		c.logf("the first key in the default mode")
 		replaceFile(c.t, c.keyFile(1), keyText(one))
-		c.write(1, "enforce")
-		cfg, err := config.Load(host.file, candidacy.Builtin(), config.ForRun())
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		if text, err := host.client().CutOff(c.t.Context(), cfg); err != nil || !strings.Contains(text, lost) {
+		c.writeMode(1, "enforce")
+		cfg, err := host.loadConfig()
+		c.must(err)
+		if text, err := host.client().CutOff(c.ctx, cfg); err != nil || !strings.Contains(text, lost) {
 			c.t.Errorf("CutOff = %q, %v, want the hosts that would be lost", text, err)
 		}
 		for name, reload := range map[string]func() error{
-			"a signal":  host.Reload,
-			"a command": func() error { return host.client().Reload(c.t.Context(), false) },
+			"a signal":  host.agent.Reload,
+			"a command": func() error { return host.client().Reload(c.ctx, false) },
 		} {
 			if err := reload(); err == nil || !strings.Contains(err.Error(), lost) {
 				c.t.Errorf("reload by %s: got %v, want the hosts that would be lost", name, err)
 			}
 		}
-		finds(findingReload, lost)
+		host.wantFinding(findingReload, lost)
 		c.says("nobody has keys", all...)
-	})
-	c.step("step by step, as the error advises", func() {
+
+		c.logf("step by step, as the error advises")
 		for _, mode := range []string{"receive-only", "permissive", "enforce"} {
 			for i := range all {
 				replaceFile(c.t, c.keyFile(i), keyText(one))
-				c.mode(i, mode)
+				c.setMode(i, mode)
 			}
 			c.says(map[string]string{
 				"receive-only": `all 3 nodes have key 1: you can set key_mode = "permissive"`, "permissive": `all 3 nodes encrypt: you can set key_mode = "enforce"`,
 				"enforce": "all 3 nodes encrypt with key 1",
 			}[mode], all...)
 		}
-	})
-	c.step("a new sending key waits until the other hosts have it", func() {
+
+		c.logf("a new sending key waits until the other hosts have it")
 		replaceFile(c.t, c.keyFile(1), keyText(one, two))
-		finds(findingKeys, lost)
+		host.wantFinding(findingKeys, lost)
 		c.says("all 3 nodes encrypt with key 1", all...)
 		coming := two
 		coming.ReceiveOnly = true
 		c.keys(0, one, coming)
 		c.keys(2, one, coming)
 		c.says("2 nodes still encrypt with key 1: www1, www3", all...)
-	})
-	c.end()
-	c.step("an operator forces the change", func() {
-		c.write(1, "")
-		if err := host.client().Reload(c.t.Context(), false); err == nil {
+
+		c.logf("an operator forces the change")
+		c.writeMode(1, "")
+		if err := host.client().Reload(c.ctx, false); err == nil {
 			c.t.Error("the reload succeeded without force")
 		}
-		if err := host.client().Reload(c.t.Context(), true); err != nil || host.keys.ring.Load() != nil {
-			c.t.Errorf("%v; the keys are %v", err, host.keys.ring.Load())
+		if err := host.client().Reload(c.ctx, true); err != nil || host.agent.keys.ring.Load() != nil {
+			c.t.Errorf("%v; the keys are %v", err, host.agent.keys.ring.Load())
 		}
 	})
 }

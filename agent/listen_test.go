@@ -19,7 +19,6 @@ import (
 
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/listeners"
-	"backhand/gossip/node"
 )
 
 // The serving helper returns the configuration of an agent that serves the origin o, with the given
@@ -223,51 +222,22 @@ func TestProxyProtocolIn(t *testing.T) {
 // A listener with peers = false must not trust requests forwarded by other agents (hops), even
 // though another listener of the same agent does.
 func TestHopsAreNotTrustedOnListenersWithoutPeers(t *testing.T) {
-	t.Parallel()
-	cluster := "test-" + node.NewID().Short()
-	gossip := func(name, addr, rest string) string {
-		return fmt.Sprintf("cluster = %q\n[node]\nname = %q\naddress = %q\nstate_dir = %q\n[gossip]\n"+
-			"send = [\"{multicast}\"]\naccept = [\"127.0.0.0/8\"]\ninterval = \"300ms\"\n[[listen]]\naddress = %[3]q\n%[5]s",
-			cluster, name, addr, filepath.Join(t.TempDir(), name), rest)
-	}
-	o := origin(t, "o1")
-	inside, outside := "127.0.0.2:"+portIn(freePort(t)), "127.0.0.2:"+portIn(freePort(t))
-	member := prepare(t, gossip("www2", inside, "[[listen]]\naddress = \""+outside+"\"\npeers = false\n"+
-		"[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"))
-	member.dir = stateDir(t, member.file)
-	if err := member.open(Options{}); err != nil {
-		t.Fatal(err)
-	}
-	member.run()
-	peer := prepare(t, "")
-	peer.write(gossip("www1", strings.TrimPrefix(peer.url, "http://"), ""))
-	peer.dir = stateDir(t, peer.file)
-	if err := peer.open(Options{}); err != nil {
-		t.Fatal(err)
-	}
-	peer.run()
-	hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http\r\nX-Forwarded-For: 192.0.2.7", peer.state.id)
-	ask := func(addr string, fields ...string) string {
-		res, body, err := talk(t, dial(t, "tcp", addr), asking(fields...))
-		if err != nil {
-			return err.Error()
+	simulate(t, 1, func(c *simCluster) {
+		c.noKeys = true
+		const inside, outside = "10.0.0.1:80", "10.0.0.1:81"
+		c.addWebAgent("www", "[[listen]]\naddress = '"+outside+"'\npeers = false\n")
+		peer := c.addAgents("", "lb")[0]
+		hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http\r\nX-Forwarded-For: 192.0.2.7", peer.agent.state.id)
+		if res, body := peer.request(inside, "/", hop); res.StatusCode != 200 || body != "www 192.0.2.7" {
+			c.t.Errorf("inside, a hop got %s %q", res.Status, body)
 		}
-		return fmt.Sprint(res.StatusCode, " ", body)
-	}
-	// Wait until the member has discovered the load balancer. The test's request comes from the
-	// load balancer's address, 127.0.0.1.
-	member.eventually(func() error {
-		if got := ask(inside, hop); got != "200 o1 192.0.2.7" {
-			return fmt.Errorf("inside: %s", got)
+		if res, _ := peer.request(outside, "/", hop); res.StatusCode != 421 {
+			c.t.Errorf("outside, a hop got %s, want 421", res.Status)
 		}
-		return nil
+		if res, body := peer.request(outside, "/"); res.StatusCode != 200 || body != "www 10.0.0.2" {
+			c.t.Errorf("outside, a client got %s %q", res.Status, body)
+		}
 	})
-	if got := ask(outside, hop); !strings.HasPrefix(got, "421 ") {
-		t.Errorf("outside a hop got %s, want 421", got)
-	}
-	if got := ask(outside); got != "200 o1 127.0.0.1" {
-		t.Errorf("on the public listener: got %s, want 200 o1 127.0.0.1", got)
-	}
 }
 
 func TestOverlappingListeners(t *testing.T) {

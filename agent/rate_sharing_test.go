@@ -1,42 +1,30 @@
 package agent
 
 import (
-	"fmt"
-	"os"
-	"slices"
 	"testing"
 	"time"
 
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 const sharedRateRoute = "[[route]]\npath = \"/\"\nanswer = 204\nrate = \"10/m\"\nrate_scope = \"cluster\"\n"
 
 func TestSharedRateNeedsEnforcedKeys(t *testing.T) {
-	t.Parallel()
 	for _, hasKeys := range []bool{true, false} {
-		f := startPeers(t, hasKeys, "lb1")[0]
-		f.run()
-		text, err := os.ReadFile(f.file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if f.write(string(text) + sharedRateRoute); f.Reload() != nil {
-			t.Fatal(f.Reload())
-		}
-		peers := &ratePeers{agent: f.Agent}
-		if hasSecret := peers.Secret(peers.SendingKey()) != nil; hasSecret != hasKeys {
-			t.Errorf("keys: %v, but a secret for counts: %v", hasKeys, hasSecret)
-		}
-		f.eventually(func() error {
-			all := f.View().Findings
-			if slices.ContainsFunc(all, func(f status.Finding) bool { return f.Kind == findingRate }) == hasKeys {
-				return fmt.Errorf("keys: %v, but the findings are %v", hasKeys, all)
+		simulate(t, 1, func(c *simCluster) {
+			c.noKeys = !hasKeys
+			h := c.addAgents("", "lb1")[0]
+			h.reload(sharedRateRoute)
+			peers := &ratePeers{agent: h.agent}
+			if hasSecret := peers.Secret(peers.SendingKey()) != nil; hasSecret != hasKeys {
+				c.errorf("keys: %v, but a secret for counts: %v", hasKeys, hasSecret)
 			}
-			return nil
+			time.Sleep(10 * time.Second)
+			if got := h.findings(findingRate); (got == "") != hasKeys {
+				c.errorf("keys: %v, but the findings are %q", hasKeys, got)
+			}
 		})
 	}
 }

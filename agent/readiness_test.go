@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"backhand/gossip/gossiptest/lab"
@@ -113,55 +114,44 @@ func TestDrainedFarmDoesNotDelayReadiness(t *testing.T) {
 	f.eventually(func() error { return f.readiness.checkReady(t.Context()) })
 }
 
-// A new load balancer must become ready even if the member does not list it as a peer, because the
-// member replies to the load balancer's beats. When the load balancer is stopped, it must report
-// that it is not ready, but keep serving for shutdown_delay.
-func TestNewFrontIsAnsweredStaysReadyAndDelaysItsShutdown(t *testing.T) {
+// A member replies to the beats of load balancers that it does not list as peers. The simulated
+// network does not model those replies.
+func TestUnlistedFrontBecomesReady(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	gossip := func(listen, peer string) string {
-		return fmt.Sprintf("[gossip]\naccept = ['127.0.0.0/8']\ninterval = '400ms'\nlisten = %q\npeers = [%q]\n", listen, peer)
-	}
-	web, memberAddr := origin(t, "web"), freePort(t)
-	member := start(t, "{head}\n"+serveWeb(web.URL)+gossip(memberAddr, "localhost:"+portIn(memberAddr)), Options{})
-	const delay = time.Second
-	front := start(t, "{head}\n"+routeToWeb+gossip(freePort(t), memberAddr)+"[proxy]\nshutdown_delay = '1s'\n", Options{})
-	other := start(t, "{head}\n"+routeToWeb+gossip(freePort(t), memberAddr), Options{})
-	for _, f := range []*fixture{front, other} {
+	const gossip = "[gossip]\naccept = ['127.0.0.0/8']\ninterval = '400ms'\nlisten = %q\npeers = [%q]\n"
+	member := freePort(t)
+	start(t, "{head}"+serveWeb(origin(t, "web").URL)+fmt.Sprintf(gossip, member, "localhost:"+portIn(member)), Options{})
+	for range 2 {
+		f := start(t, "{head}"+routeToWeb+fmt.Sprintf(gossip, freePort(t), member), Options{})
 		f.waitForReadiness(200)
 		if code, body := f.get("/"); code != 200 {
 			t.Fatalf("the first request after readiness: %d %s", code, body)
 		}
 	}
+}
 
-	stopped := time.Now()
-	front.stop()
-	for unready := false; time.Since(stopped) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
-		ready, _, _ := get(front.url + "/backhand/ready")
-		code, body, err := get(front.url + "/")
-		if err != nil && time.Since(stopped) >= delay {
-			break
+func TestFrontStaysReadyUntilItsDelayedShutdown(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		member := c.addWebAgent("www", "")
+		fronts := c.addAgents(routeToWeb+"[proxy]\nshutdown_delay = '5s'\n", "lb1", "lb2")
+		for _, h := range fronts {
+			h.wantStatus("/backhand/ready", 200)
 		}
-		if unready = unready || ready == 503; code != 200 || unready && ready == 200 {
-			t.Fatalf("%v after the signal: readiness %d, request %d %s %v", time.Since(stopped), ready, code, body, err)
-		}
-		if !unready && front.State().String() == "leaving" {
-			if ready, _, err := get(front.url + "/backhand/ready"); err == nil && ready != 503 {
-				t.Fatalf("readiness during the delay: %d", ready)
+		fronts[0].stopAgent()
+		synctest.Wait()
+		for stopped := time.Now(); time.Since(stopped) < 5*time.Second; time.Sleep(300 * time.Millisecond) {
+			ready, _ := fronts[0].get("/backhand/ready")
+			if code, body := fronts[0].get("/"); code != 200 || ready != 503 {
+				c.t.Fatalf("%v after the signal: readiness %d, request %d %s", time.Since(stopped), ready, code, body)
 			}
 		}
-	}
-
-	member.stop()
-	other.eventually(func() error {
-		if other.readiness.canServe() {
-			return fmt.Errorf("canServe() = true, want false")
+		member.stop()
+		c.waitFor(10*time.Second, "an empty farm", func() bool { return !fronts[1].agent.readiness.canServe() })
+		if code, body := fronts[1].get("/backhand/ready"); code != 200 {
+			c.errorf("readiness after the farm has gone: %d %s", code, body)
 		}
-		return nil
 	})
-	if code, body := other.get("/backhand/ready"); code != 200 {
-		t.Errorf("readiness after the farm has gone: %d %s", code, body)
-	}
 }
 
 func TestDrainCountsProxiedRequestsButNoTunnels(t *testing.T) {

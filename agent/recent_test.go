@@ -3,147 +3,111 @@ package agent
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"backhand/agent/internal/channel"
 	"backhand/gossip/node"
 )
 
-// reloadWithAppended appends text to the configuration file and reloads it.
-func (f *fixture) reloadWithAppended(text string) {
-	f.t.Helper()
-	old, err := os.ReadFile(f.file)
-	if err != nil {
-		f.t.Fatal(err)
+// wantErrors queries the recent errors and checks the summary of the report.
+func (h *simHost) wantErrors(q ErrorQuery, want string) ErrorReport {
+	c := h.cluster
+	c.t.Helper()
+	synctest.Wait() // a request is recorded after its response
+	report, err := h.client().Errors(c.ctx, q)
+	c.must(err)
+	var parts []string
+	for _, e := range report.Failures {
+		parts = append(parts, fmt.Sprintf("%s %s %d", e.Node, e.Path, e.Status))
 	}
-	f.write(string(old) + text)
-	if err := f.Reload(); err != nil {
-		f.t.Fatal(err)
+	for _, h := range report.Hosts {
+		problem, _, _ := strings.Cut(h.Problem, " ")
+		parts = append(parts, h.Name+":"+problem)
 	}
-}
-
-// waitForErrors queries the recent errors until the summary of the report equals want. It retries
-// because calls between agents can time out on a busy machine.
-func (f *fixture) waitForErrors(q ErrorQuery, want string) (report ErrorReport) {
-	f.t.Helper()
-	f.eventually(func() (err error) {
-		if report, err = f.client().Errors(f.t.Context(), q); err != nil {
-			return err
-		}
-		var parts []string
-		for _, e := range report.Failures {
-			parts = append(parts, fmt.Sprintf("%s %s %d", e.Node, e.Path, e.Status))
-		}
-		for _, h := range report.Hosts {
-			problem, _, _ := strings.Cut(h.Problem, " ")
-			parts = append(parts, h.Name+":"+problem)
-		}
-		if got := strings.Join(parts, ", "); got != want {
-			return fmt.Errorf("got %q, want %q", got, want)
-		}
-		return nil
-	})
+	if got := strings.Join(parts, ", "); got != want {
+		c.t.Fatalf("got %q, want %q", got, want)
+	}
 	return report
 }
 
 func TestErrorsAndTopAcrossAgents(t *testing.T) {
-	t.Parallel()
-	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/app/private-path":
-			w.WriteHeader(http.StatusInternalServerError)
-		case "/app/events":
-			w.Header().Set("Content-Type", "text/event-stream")
-			w.(http.Flusher).Flush()
-		}
-	}))
-	t.Cleanup(app.Close)
-	all := startPeers(t, true, "lb", "www")
-	lb, www := all[0], all[1]
-	lb.run()
-	www.run()
-	www.reloadWithAppended(fmt.Sprintf("[[serve]]\nfarm = \"web\"\norigin = %q\n", app.URL))
-	lb.reloadWithAppended("[[route]]\npath = \"/app/\"\nfarm = \"web\"\n")
-	lb.eventually(func() error {
-		if !hasAvailableMember(lb.Snapshot(), "web") {
-			return errors.New("no member")
-		}
-		if code, body := lb.get("/app/ready"); code != http.StatusOK {
-			return errors.New(body)
-		}
-		return nil
-	})
-	lb.get("/app/events")
-	lb.get("/app/private-path?token=SECRET")
-	lb.get("/nowhere;id=SECRET")
+	simulate(t, 1, func(c *simCluster) {
+		www := c.addHost("www")
+		www.settings = www.serve(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/app/private-path":
+				w.WriteHeader(http.StatusInternalServerError)
+			case "/app/events":
+				w.Header().Set("Content-Type", "text/event-stream")
+				w.(http.Flusher).Flush()
+			}
+		})
+		www.start()
+		const route = "[[route]]\npath = '/app/'\nfarm = 'web'\n"
+		lb := c.addAgents(route, "lb")[0]
+		lb.get("/app/events")
+		lb.get("/app/private-path?token=SECRET")
+		lb.get("/nowhere;id=SECRET")
 
-	failure := www.waitForErrors(ErrorQuery{Status: 500, Member: "www"}, "lb /app/private-path 500, lb:, www:")
-	missing := www.waitForErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
-	www.eventually(func() error { // the member may record the request after the load balancer
-		r, err := www.client().Errors(t.Context(), ErrorQuery{ID: failure.Failures[0].ID})
+		failure := www.wantErrors(ErrorQuery{Status: 500, Member: "www"}, "lb /app/private-path 500, lb:, www:")
+		missing := www.wantErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
+		r, err := www.client().Errors(c.ctx, ErrorQuery{ID: failure.Failures[0].ID})
 		if len(r.Failures) != 1 || len(r.Failures[0].Hops) != 1 || r.Failures[0].Hops[0].Node != "www" {
-			return fmt.Errorf("error %v, report %+v", err, r)
+			c.t.Errorf("error %v, report %+v", err, r)
 		}
-		return nil
-	})
-	var top TopReport
-	www.eventually(func() (err error) {
-		top, err = www.client().Top(t.Context(), TopQuery{})
+		top, err := www.client().Top(c.ctx, TopQuery{})
 		counts := map[string]TopRow{}
 		for _, row := range top.Busiest {
 			counts[row.Name[strings.IndexByte(row.Name, '/'):]] = row
 		}
 		if page, stream := counts["/app/private-path"], counts["/app/events"]; page.Requests != 1 || page.Timed != 1 ||
 			stream.Requests != 1 || stream.Timed != 0 || counts["/"].Requests != 0 {
-			return fmt.Errorf("error %v, report %+v", err, top)
+			c.t.Errorf("error %v, report %+v", err, top)
 		}
-		return nil
-	})
-	if text, err := json.Marshal([]any{failure, missing, top}); err != nil || strings.Contains(string(text), "SECRET") {
-		t.Errorf("error %v, reports %s", err, text)
-	}
-	for _, page := range []string{"", "view.json", "metrics"} {
-		if _, body := lb.get("/backhand/" + page); strings.Contains(body, "/nowhere") {
-			t.Errorf("/backhand/%s shows a path", page)
+		if text, err := json.Marshal([]any{failure, missing, top}); err != nil || strings.Contains(string(text), "SECRET") {
+			c.t.Errorf("error %v, reports %s", err, text)
 		}
-	}
-	_ = filepath.WalkDir(lb.dir, func(path string, _ fs.DirEntry, _ error) error {
-		if text, _ := os.ReadFile(path); strings.Contains(string(text), "/nowhere") { // fails for the socket
-			t.Errorf("%s has a path", path)
+		for _, page := range []string{"", "view.json", "metrics"} {
+			if code, body := lb.get("/backhand/" + page); code != http.StatusOK || strings.Contains(body, "/nowhere") {
+				c.t.Errorf("/backhand/%s fails or shows a path", page)
+			}
 		}
-		return nil
-	})
+		_ = filepath.WalkDir(lb.machine().stateDir, func(path string, _ fs.DirEntry, _ error) error {
+			if text, _ := os.ReadFile(path); strings.Contains(string(text), "/nowhere") { // fails for the socket
+				c.t.Errorf("%s has a path", path)
+			}
+			return nil
+		})
 
-	// The recorded errors survive a reload, unless the new configuration turns the recording off.
-	lb.reloadWithAppended("[status]\n")
-	lb.waitForErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
-	text, err := os.ReadFile(lb.file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lb.reloadWithAppended("recent_requests = false\n")
-	www.waitForErrors(ErrorQuery{Status: 500}, "www /app/private-path 500, lb:turned, www:")
-	lb.write(string(text))
-	lb.reloadWithAppended("")
-	lb.waitForErrors(ErrorQuery{Status: 404}, "lb:, www:")
+		// The recorded errors survive a reload, unless the new configuration turns the recording
+		// off.
+		lb.reload(route)
+		lb.wantErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
+		lb.edits = []string{"[status]", "[status]\nrecent_requests = false"}
+		lb.reload(route)
+		www.wantErrors(ErrorQuery{Status: 500}, "www /app/private-path 500, lb:turned, www:")
+		lb.edits = nil
+		lb.reload(route)
+		lb.wantErrors(ErrorQuery{Status: 404}, "lb:, www:")
+	})
 }
 
 func TestErrorsWithoutKeysShowsOnlyThisHost(t *testing.T) {
-	t.Parallel()
-	all := startPeers(t, false, "lb1", "lb2")
-	for _, f := range all {
-		f.run()
-		f.get("/missing")
-	}
-	all[0].waitForErrors(ErrorQuery{}, "lb1 /missing 404, lb1:, lb2:keys")
+	simulate(t, 1, func(c *simCluster) {
+		c.noKeys = true
+		all := c.addAgents("", "lb1", "lb2")
+		for _, h := range all {
+			h.get("/missing")
+		}
+		all[0].wantErrors(ErrorQuery{}, "lb1 /missing 404, lb1:, lb2:keys")
+	})
 }
 
 func TestDescribeCallError(t *testing.T) {

@@ -1,18 +1,14 @@
 package agent
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/routedrift"
 	"backhand/candidacy"
-	"backhand/status"
 )
 
 // loadText loads a configuration as a starting agent does. It writes the given files to a new
@@ -86,28 +82,17 @@ func TestRouteTableIgnoresTheFileOfARoute(t *testing.T) {
 }
 
 func TestRouteDriftAcrossTwoAgents(t *testing.T) {
-	t.Parallel()
-	const gossip = "[gossip]\nlisten = %q\npeers = [%q]\naccept = ['127.0.0.1']\ninterval = '100ms'\n"
-	a, b := freePort(t), freePort(t)
-	one := start(t, withRoutes("{host='shop.test', farm='blue'}, {path='/', farm='web'}")+fmt.Sprintf(gossip, a, b), Options{})
-	otherFile := withRoutes("{host='shop.test', farm='green'}, {path='/', farm='web'}") + fmt.Sprintf(gossip, b, a)
-	other := start(t, otherFile, Options{})
-	expect := func(f *fixture, want string) {
-		t.Helper()
-		f.eventually(func() error {
-			var info status.Info
-			f.routeDrift.AddStatus(&info, time.Now().Add(routedrift.ReportDelay))
-			if got, _, _ := strings.Cut(strings.Join(texts(info.Findings), "|"), ";"); got != want || len(info.Findings) > 1 {
-				return fmt.Errorf("findings: %+v, want %q", info.Findings, want)
-			}
-			return nil
-		})
-	}
-	const problem = "the routes for shop.test differ between www1 (%s) and www1 (%s)"
-	expect(one, fmt.Sprintf(problem, one.url[len("http://"):], other.url[len("http://"):]))
-	if other.write(otherFile + "[proxy]\ncompare_routes = false\n"); other.Reload() != nil {
-		t.Fatal(other.logged())
-	}
-	expect(one, "")
-	expect(other, "")
+	simulate(t, 1, func(c *simCluster) {
+		c.unicast, c.noKeys = true, true
+		const routes = routeToWeb + "[[route]]\nhost = 'shop.test'\n"
+		one, other := c.addAgent("lb", routes+"farm = 'blue'\n"), c.addAgent("lb", routes+"farm = 'green'\n")
+		one.wantFinding(findingRoutesDiffer, "the routes for shop.test differ between lb (10.0.0.1:80) and lb (10.0.0.2:80);")
+		if got := one.findings(findingRoutesDiffer); strings.Count(got, "\n") != 1 {
+			c.t.Errorf("got %q, want one finding", got)
+		}
+		other.wantFinding(findingRoutesDiffer, "shop.test")
+		other.reload(other.settings + "[proxy]\ncompare_routes = false\n")
+		one.wantFinding(findingRoutesDiffer, "")
+		other.wantFinding(findingRoutesDiffer, "")
+	})
 }

@@ -22,8 +22,10 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/candidacy"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 )
@@ -122,6 +124,12 @@ func (c *simCluster) waitFor(timeout time.Duration, description string, conditio
 	}
 }
 
+// eventually ends the test unless check succeeds within ten seconds.
+func (c *simCluster) eventually(check func() error) {
+	c.t.Helper()
+	lab.Eventually(c.t, 10*time.Second, check)
+}
+
 // repeat calls f in the background, with pauses, until the test ends.
 func (c *simCluster) repeat(pause time.Duration, f func()) {
 	c.tasks.Go(func() {
@@ -152,10 +160,13 @@ type simHost struct {
 
 	clusterName string
 	announces   bool
-	settings    string // follows the address of [[listen]] in the configuration file
+	settings    string   // follows the address of [[listen]] in the configuration file
+	edits       []string // pairs of old and new text for the rest of that file
+	version     string
 
 	booted atomic.Pointer[simMachine]
 	agent  *Agent
+	log    componenttest.Buffer
 	// stopAgent begins a graceful shutdown, and agentEnded is closed after it.
 	stopAgent  context.CancelFunc
 	agentEnded chan struct{}
@@ -177,7 +188,7 @@ func (c *simCluster) addHost(name string) *simHost {
 	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(len(c.hosts) + 1)})
 	h := &simHost{cluster: c, name: name, addr: addr, clusterName: "sim"}
 	c.hosts = append(c.hosts, h)
-	h.boot(filepath.Join(c.dir, name))
+	h.boot(filepath.Join(c.dir, addr.String()))
 	return h
 }
 
@@ -185,6 +196,35 @@ func (c *simCluster) addHost(name string) *simHost {
 func (c *simCluster) addAgent(name, settings string) *simHost {
 	h := c.addHost(name)
 	h.settings = settings
+	h.start()
+	return h
+}
+
+// addAgents starts agents with the same settings, and lets them discover each other.
+func (c *simCluster) addAgents(settings string, names ...string) (all []*simHost) {
+	for _, name := range names {
+		all = append(all, c.addAgent(name, settings))
+	}
+	time.Sleep(3 * time.Second)
+	return all
+}
+
+// serve starts a web server behind the agent, and returns the settings that add it to the farm web.
+func (h *simHost) serve(handler http.HandlerFunc) string {
+	ln, err := h.machine().Listen(nil, "tcp", "127.0.0.1:8080")
+	h.cluster.must(err)
+	server := &http.Server{Handler: handler}
+	context.AfterFunc(h.machine().ctx, func() { server.Close() })
+	h.cluster.tasks.Go(func() { _ = server.Serve(ln) })
+	return serveWeb("http://127.0.0.1:8080")
+}
+
+// addWebAgent starts a member of the farm web that responds with its name and X-Forwarded-For.
+func (c *simCluster) addWebAgent(name, settings string) *simHost {
+	h := c.addHost(name)
+	h.settings = settings + h.serve(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, name, " ", r.Header.Get("X-Forwarded-For"))
+	})
 	h.start()
 	return h
 }
@@ -216,20 +256,24 @@ func (h *simHost) writeConfig() {
 	if h.announces {
 		listen = ""
 	}
-	c.must(os.WriteFile(h.configFile(), fmt.Appendf(nil, `cluster = %q
+	head := fmt.Sprintf(`cluster = %q
 [node]
 name = %q
 address = '%v:80'
 announce_only = %v
 obey = ['drain', 'undrain', 'ban', 'unban']
+[status]
+allow = ['10.0.0.0/24']
 [gossip]
 accept = ['10.0.0.0/24']
 %s
 %s
-%s`, h.clusterName, h.name, h.addr, h.announces, gossip, listen, h.settings), 0o600))
+`, h.clusterName, h.name, h.addr, h.announces, gossip, listen)
+	head = strings.NewReplacer(h.edits...).Replace(head)
+	c.must(os.WriteFile(h.configFile(), []byte(head+h.settings), 0o600))
 }
 
-func (h *simHost) configFile() string { return filepath.Join(h.cluster.dir, h.name+".toml") }
+func (h *simHost) configFile() string { return filepath.Join(h.cluster.dir, h.addr.String()+".toml") }
 
 func (h *simHost) loadConfig() (*config.Config, error) {
 	text, err := os.ReadFile(h.configFile())
@@ -268,11 +312,13 @@ func (h *simHost) start() {
 	h.writeConfig()
 	cfg, err := h.loadConfig()
 	c.must(err)
-	log := slog.DiscardHandler
+	log := io.Writer(&h.log)
 	if *simLogs {
-		log = slog.NewTextHandler(h, nil)
+		log = io.MultiWriter(log, h)
 	}
-	a, err := newAgent(cfg, Options{Load: h.loadConfig, Sampler: idleSampler{}, Log: slog.New(log)}, h.machine())
+	a, err := newAgent(cfg, Options{
+		Load: h.loadConfig, Sampler: idleSampler{}, Log: slog.New(slog.NewTextHandler(log, nil)), Version: h.version,
+	}, h.machine())
 	c.must(err)
 	ctx, cancel := context.WithCancel(h.machine().ctx)
 	ended := make(chan struct{})
@@ -331,16 +377,46 @@ func (h *simHost) findings(kind string) (text string) {
 	return text
 }
 
-// wantFinding waits for a finding that contains text.
+// wantFinding waits for a finding that contains text or, if text is empty, until there is none.
 func (h *simHost) wantFinding(kind, text string) {
 	h.cluster.t.Helper()
 	for range 60 {
-		if strings.Contains(h.findings(kind), text) {
+		if got := h.findings(kind); strings.Contains(got, text) && (got == "") == (text == "") {
 			return
 		}
 		time.Sleep(time.Second)
 	}
 	h.cluster.t.Fatalf("%v reports %q, want %q", h, h.findings(kind), text)
+}
+
+// request sends a GET request with the given header lines from h to an address.
+func (h *simHost) request(addr, path string, headers ...string) (*http.Response, string) {
+	c := h.cluster
+	c.t.Helper()
+	conn, err := h.machine().Dial(c.ctx, new(net.Dialer), "tcp", addr)
+	c.must(err)
+	defer conn.Close()
+	res, body, err := talk(c.t, conn, strings.Replace(asking(headers...), "/", path, 1))
+	c.must(err)
+	return res, body
+}
+
+// get requests a page from the host's own agent.
+func (h *simHost) get(path string, headers ...string) (status int, body string) {
+	h.cluster.t.Helper()
+	res, body := h.request(h.addr.String()+":80", path, headers...)
+	return res.StatusCode, body
+}
+
+// wantStatus waits until the host responds to a path with the given status.
+func (h *simHost) wantStatus(path string, want int) {
+	h.cluster.t.Helper()
+	h.cluster.eventually(func() error {
+		if got, body := h.get(path); got != want {
+			return fmt.Errorf("%v responds to %s with %d %q, want %d", h, path, got, body, want)
+		}
+		return nil
+	})
 }
 
 // simClient sends HTTP requests from one address.

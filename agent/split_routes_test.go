@@ -135,37 +135,3 @@ func TestRenameOnLegacyAgentWarns(t *testing.T) {
 		}
 	}
 }
-
-func TestSplitSurvivesEditsAcrossReloadAndRestart(t *testing.T) {
-	t.Parallel()
-	head := "{head}"
-	for _, farm := range []string{"blue", "green"} {
-		head += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = %q }]\n", farm, origin(t, farm).URL)
-	}
-	f := start(t, head+blueGreenRoutes("name='shop'"), Options{})
-	f.runSplit(SplitCommand{Shares: "green=100"}, map[string]string{"www1": ""})
-	expectGreen := func(name string) {
-		t.Helper()
-		if err := f.servesFrom("green"); err != nil {
-			t.Fatal(err)
-		}
-		all, err := f.client().Split(t.Context(), SplitCommand{})
-		if err != nil || len(all) != 1 || all[0].Route != name || all[0].Override["green"] != 100 {
-			t.Fatalf("the splits are %+v, %v; want only %s", all, err, name)
-		}
-	}
-	f.write(head + blueGreenRoutes("host='127.0.0.1'"))
-	if err := f.Reload(); err != nil {
-		t.Fatal(err)
-	}
-	expectGreen("127.0.0.1/")
-	f.stopAndWait()
-	f.write(head + blueGreenRoutes("host=['127.0.0.1','a']"))
-	f = f.startAgain()
-	expectGreen("127.0.0.1,a/")
-	for routes, want := range map[string]int{"host='a'": 0, "host='b'": 1} {
-		if got := f.client().RouteWarnings(t.Context(), blueGreenConfig(t, routes)); len(got) != want {
-			t.Errorf("%s: warnings %q, want %d", routes, got, want)
-		}
-	}
-}

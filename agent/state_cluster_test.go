@@ -57,26 +57,3 @@ func TestStateBelongsToItsCluster(t *testing.T) {
 	expect("other", false, "cannot replace")
 	expect("web", true, "")
 }
-
-func TestAgentIgnoresSplitOfAnotherCluster(t *testing.T) {
-	t.Parallel()
-	f := start(t, "{head}", Options{})
-	f.withSplit("blue = 100, green = 0")
-	f.runSplit(SplitCommand{Shares: "green=100"}, map[string]string{"www1": ""})
-	f.stopAndWait()
-	text, err := os.ReadFile(f.file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.write(strings.Replace(string(text), `"test"`, `"production"`, 1))
-	f = f.startAgain()
-	if err := f.servesFrom("blue"); err != nil {
-		t.Error(err)
-	}
-	f.eventually(func() error {
-		if !f.problems.Has(findingState, "cluster.test") {
-			return errors.New("the other cluster's state is not reported")
-		}
-		return nil
-	})
-}

@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/routedrift"
 	"backhand/gossip"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/wire"
+	"backhand/status"
 )
 
 // The ear type is a test socket that receives an agent's beats.
@@ -140,15 +143,19 @@ func TestReloadOfPeers(t *testing.T) {
 	}
 }
 
-// Two agents that use only unicast list each other on the status page.
-func TestDiscoveryThroughUnicastPeers(t *testing.T) {
+// Two agents that use only unicast find each other, compare their routes and exchange commands.
+// Tests on the simulated cluster cover the details of these features.
+func TestUnicastPeersOnRealSockets(t *testing.T) {
 	t.Parallel()
-	one, two := freeUDP(t), freeUDP(t)
-	text := func(listen netip.AddrPort) string {
-		return fmt.Sprintf("{head}\n[gossip]\naccept = [\"127.0.0.0/8\"]\ninterval = \"100ms\"\nlisten = %q\npeers = [%q, %q]\n"+
-			"[[serve]]\nfarm = \"web\"\norigin = %q\n", listen, one, two, origin(t, "o").URL)
+	one, two, keys := freePort(t), freePort(t), t.TempDir()+"/keys"
+	replaceFile(t, keys, keyText(wire.NewKey(1)))
+	startPeer := func(listen, rule string) *fixture {
+		return start(t, fmt.Sprintf("{head}[gossip]\naccept = ['127.0.0.0/8']\ninterval = '250ms'\n"+
+			"listen = %q\npeers = [%q, %q]\nkeys = %q\n", listen, one, two, keys)+
+			serveWeb(origin(t, "o").URL)+farmOfOne("green", origin(t, "green").URL)+
+			"[[route]]\npath = '/'\nsplit = { web = 100, green = 0 }\n"+rule, Options{})
 	}
-	a, b := start(t, text(one), Options{}), start(t, text(two), Options{})
+	a, b := startPeer(one, ""), startPeer(two, "[[route]]\npath = '/admin'\nallow = ['192.0.2.1']\n")
 	for _, f := range []*fixture{a, b} {
 		f.eventually(func() error {
 			if m := f.Snapshot().Farm("web"); m == nil || len(m.Members) != 2 {
@@ -157,4 +164,27 @@ func TestDiscoveryThroughUnicastPeers(t *testing.T) {
 			return nil
 		})
 	}
+	b.get("/admin")
+	a.eventually(func() error {
+		info := status.Info{Findings: a.View().Findings}
+		a.routeDrift.AddStatus(&info, time.Now().Add(routedrift.ReportDelay))
+		if got := fmt.Sprint(info.Findings); !strings.Contains(got, findingRoutesDiffer) || !strings.Contains(got, findingAccessDiffers) {
+			return fmt.Errorf("the findings are %s", got)
+		}
+		if r, err := a.client().Errors(t.Context(), ErrorQuery{Status: 403}); len(r.Failures) != 1 {
+			return fmt.Errorf("the recent errors are %+v, %v", r, err)
+		}
+		_, err := a.client().Split(t.Context(), SplitCommand{Route: "/", Shares: "green=100"})
+		if _, body := b.get("/"); !strings.HasPrefix(body, "green") {
+			return fmt.Errorf("the response after a split is %q, %v", body, err)
+		}
+		return err
+	})
+	b.stopAndWait()
+	a.eventually(func() error {
+		if _, err := a.client().Forget(t.Context(), b.state.id.String(), "ann"); a.Snapshot().Node(b.state.id) != nil {
+			return fmt.Errorf("the forgotten node is still listed: %v", err)
+		}
+		return nil
+	})
 }
