@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"backhand/agent/config"
@@ -19,6 +20,7 @@ import (
 const (
 	homePageTimeoutBefore = 5 * time.Second
 	homePageTimeoutAfter  = 15 * time.Second
+	homePageInterval      = 2 * time.Second // see watchHomePages
 )
 
 // checkOrigins runs the checks that the current step needs, if any.
@@ -29,7 +31,7 @@ func (d *deployer) checkOrigins(ctx context.Context) {
 	d.mu.Unlock()
 	switch a := d.agent; {
 	case needsBaseline:
-		answered = a.findAnsweringFarms(ctx)
+		answered, _ = a.requestHomePages(ctx)
 		d.mu.Lock()
 		d.host.RecordBaseline(began, answered)
 		d.mu.Unlock()
@@ -42,14 +44,58 @@ func (d *deployer) checkOrigins(ctx context.Context) {
 	}
 }
 
-// findAnsweringFarms returns the farms without a check whose origin answers for its home page.
-func (a *Agent) findAnsweringFarms(ctx context.Context) (farms []string) {
-	for _, s := range a.config.Load().Serve {
-		if s.Check == "" && a.checkOrigin(ctx, s, homePageTimeoutBefore) == "" {
-			farms = append(farms, s.Farm)
-		}
+// watchHomePages keeps d.homePages current while a member is about to leave one of this host's
+// farms, so that it does not rely on a dead application. d.mu must be held.
+func (d *deployer) watchHomePages(ctx context.Context, v *rollout.View) {
+	own := d.host.Beat()
+	isNeeded := !own.Step.IsInstalling() &&
+		slices.ContainsFunc(d.agent.config.Load().Serve, func(s config.Serve) bool { return s.Check == "" }) &&
+		slices.ContainsFunc(v.Peers, func(p rollout.Peer) bool {
+			return len(p.Farms) > 0 && !p.Silent && (own.IsAboutToLeave() || p.Beat.IsAboutToLeave())
+		})
+	switch {
+	case isNeeded == (d.stopHomePages != nil):
+	case !isNeeded:
+		d.stopHomePages()
+		d.stopHomePages, d.homePages = nil, rollout.HomePages{}
+	default:
+		ctx, d.stopHomePages = context.WithCancel(ctx)
+		d.homePages.Pending = true
+		d.checkers.Go(func() {
+			for more := true; more; more = component.Sleep(ctx, homePageInterval) {
+				_, failing := d.agent.requestHomePages(ctx)
+				d.mu.Lock()
+				if ctx.Err() == nil {
+					d.homePages = rollout.HomePages{Failing: failing}
+				}
+				d.mu.Unlock()
+			}
+		})
 	}
-	return farms
+}
+
+// requestHomePages requests the home page of each origin without a check. It returns the farms
+// that answer, and the others in the format of rollout.HomePages.
+func (a *Agent) requestHomePages(ctx context.Context) (answered []string, failing uint64) {
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for i, s := range a.config.Load().Serve {
+		if s.Check != "" {
+			continue
+		}
+		requests.Go(func() {
+			problem := a.checkOrigin(ctx, s, homePageTimeoutBefore)
+			mu.Lock()
+			defer mu.Unlock()
+			if problem == "" {
+				answered = append(answered, s.Farm)
+			} else {
+				failing |= 1 << i
+			}
+		})
+	}
+	requests.Wait()
+	return answered, failing
 }
 
 // findUnhealthyOrigin checks all origins once and describes the first failure, or returns "".

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/farmguard"
 	"backhand/agent/internal/rollout"
 	"backhand/gossip/node"
 )
 
-// inquiryTimeout limits the wait for objections to a drain. It allows for a lost beat and a failed
-// probe, and is well below the timeout of a command from another host.
-const inquiryTimeout = 6 * time.Second
+// inquiryTimeout limits the wait for objections to a drain. It allows for a lost beat and a hanging
+// home page, and is below the timeout of a command from another host.
+const inquiryTimeout = 8 * time.Second
 
 // inquire asks the members and load balancers whether this host may be drained. They count it as
 // out until end is called.
@@ -32,6 +33,7 @@ func (d *deployer) inquire() (q rollout.Inquiry, end func()) {
 		time.Sleep(20 * time.Millisecond)
 		d.mu.Lock()
 		q, canWait = d.inquiry, time.Since(began) < inquiryTimeout && d.checkWritable() == nil
+		q.Complete = q.Complete && !d.homePages.Pending
 		d.mu.Unlock()
 	}
 	return q, func() { setInquiry(false) }
@@ -70,11 +72,13 @@ func isUsable(f *node.Farm, m *node.Member, now time.Time) bool {
 // findLastMemberFarms returns the farms in which only the given node is available to this agent.
 func findLastMemberFarms(s *node.Snapshot, id node.ID) (farms []string) {
 	for _, f := range s.Farms {
-		serving := slices.DeleteFunc(slices.Clone(f.Members), func(m *node.Member) bool {
-			isLeaving := m.Node != nil && m.Node.ID != id && rollout.ParseBeat(m.Node.Deployment).WantsDrain
-			return isLeaving || !isUsable(f, m, s.Taken)
-		})
-		if f.Others.Candidates == 0 && len(serving) == 1 && serving[0].Node != nil && serving[0].Node.ID == id {
+		host := farmguard.FindMember(f, id)
+		replacesHost := func(m *node.Member) bool {
+			isLeaving := m.Node != nil && rollout.ParseBeat(m.Node.Deployment).WantsDrain
+			return m != host && !isLeaving && isUsable(f, m, s.Taken) && !farmguard.FailsHomePage(m, host)
+		}
+		if host != nil && isUsable(f, host, s.Taken) && f.Others.Candidates == 0 &&
+			!slices.ContainsFunc(f.Members, replacesHost) {
 			farms = append(farms, node.Printable(f.Name))
 		}
 	}

@@ -49,11 +49,16 @@ func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
 	})
 }
 
-// Faults that make the second member useless. Only the first shows in its beats.
+// Faults that make the second member useless.
 var memberFaults = map[string]func(*simSite){
-	"crash":       func(s *simSite) { s.members[1].crash() },
-	"firewall":    func(s *simSite) { s.setFault(hostnettest.RejectTCP, s.members[1], s.fronts[0]) },
-	"application": func(s *simSite) { s.members[1].app.set(deadRelease); s.startTraffic(s.fronts[0], "/") },
+	"crash":    func(s *simSite) { s.members[1].crash() },
+	"firewall": func(s *simSite) { s.setFault(hostnettest.RejectTCP, s.members[1], s.fronts[0]) },
+	"dead":     func(s *simSite) { s.members[1].app.set(deadRelease) },
+	"hanging":  func(s *simSite) { s.members[1].app.set(hangingRelease) },
+	"only the home page works": func(s *simSite) {
+		s.members[1].app.set(brokenAPI)
+		s.startTraffic(s.fronts[0], "/api/")
+	},
 }
 
 func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
@@ -155,16 +160,18 @@ func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 
 // With room for two, an unhealthy member does not fill the farm.
 func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
-	simulateSite(t, siteLayout{members: 3, check: true}, func(s *simSite) {
-		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
-		next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
-		next.host.waitForStep(rollout.Draining)
-		s.members[0].app.set(deadRelease)
-		next.host.wantFinding(findingDeployment, "www1 has been failing since its deployment")
-		s.wantRuns(0, next)
-		s.members[0].app.set(goodRelease)
-		s.must(s.wait(next))
-	})
+	for _, check := range []bool{false, true} {
+		simulateSite(t, siteLayout{members: 3, check: check}, func(s *simSite) {
+			s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
+			next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
+			next.host.waitForStep(rollout.Draining)
+			s.members[0].app.set(deadRelease)
+			next.host.wantFinding(findingDeployment, "www1 has been failing since its deployment")
+			s.wantRuns(0, next)
+			s.members[0].app.set(goodRelease)
+			s.must(s.wait(next))
+		})
+	}
 }
 
 func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
@@ -212,6 +219,18 @@ func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
 				s.must(s.wait(ahead, s.deploy(s.members[0], goodRelease, Deployment{})))
 			})
 		}
+	}
+}
+
+func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
+	for _, always := range []release{deadRelease, hangingRelease} {
+		simulateSite(t, twoMembers, func(s *simSite) {
+			for _, h := range s.members {
+				h.app.set(always)
+			}
+			s.must(s.wait(s.deployAll(always, Deployment{})...))
+			s.must(s.fronts[0].command("drain", s.members[0]))
+		})
 	}
 }
 

@@ -200,7 +200,7 @@ func (r *randomCluster) healNetwork() {
 func (r *randomCluster) killApplication() {
 	if h := pickOne(r, r.members...); h.app.current() == goodRelease {
 		r.recordFault(func() {})
-		h.app.set(deadRelease)
+		h.app.set(pickOne(r, deadRelease, deadRelease, hangingRelease))
 	}
 }
 

@@ -15,7 +15,7 @@ const (
 	// outageLimit is how long clients may get only errors although a member could serve them.
 	outageLimit = 25 * time.Second
 	// A command need not notice a fault that is younger than detectionTime, or than
-	// passiveDetectionTime if only the errors of clients' requests show it.
+	// passiveDetectionTime if no health check shows it.
 	detectionTime        = 5 * time.Second
 	passiveDetectionTime = 15 * time.Second
 	// replicationTime is how long a decision may take to reach a load balancer after a fault.

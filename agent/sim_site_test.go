@@ -165,8 +165,10 @@ func (s *simSite) startTraffic(front *simHost, paths ...string) {
 // wantServedBy waits until a load balancer sends requests to a member.
 func (s *simSite) wantServedBy(front, member *simHost) {
 	s.t.Helper()
+	impatient := *s.visitor
+	impatient.Timeout = time.Second
 	s.waitFor(25*time.Second, "a response from "+member.name, func() bool {
-		status, body := s.visitor.get(front, "/")
+		status, body := impatient.get(front, "/")
 		return status == http.StatusOK && body == member.name
 	})
 }

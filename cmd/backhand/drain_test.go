@@ -107,7 +107,12 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	arrived, finish := make(chan bool, 1), make(chan bool)
-	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { arrived <- true; <-finish }))
+	origin := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/download" {
+			arrived <- true
+			<-finish
+		}
+	}))
 	t.Cleanup(origin.Close)
 	defer close(finish)
 	s := &obeying{t: t, dir: t.TempDir(), cluster: node.NewID().Short(), group: freePort(t), origin: origin.URL}
@@ -128,7 +133,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	s.at(1, "set www3 off", `1 .*www3 is a node`)
 
 	go func() {
-		if res, err := http.Get("http://" + address); err == nil {
+		if res, err := http.Get("http://" + address + "/download"); err == nil {
 			res.Body.Close()
 		}
 	}()

@@ -66,7 +66,7 @@ func (g *Guard) Judge(
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r, now := rollout.Report{Token: b.Token}, time.Now()
-	if !b.Step.IsBeforeProgram() && !b.WantsDrain {
+	if !b.IsAboutToLeave() {
 		return r
 	}
 	for i, svc := range n.Services {
@@ -115,13 +115,13 @@ func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o 
 			continue
 		}
 		since, wasDeployed := g.deployedAt[m.Node.ID]
-		if !wasDeployed || rollout.ParseBeat(m.Node.Deployment).Step.IsInstalling() {
+		if !wasDeployed || readBeat(m).Step.IsInstalling() {
 			continue
 		}
 		switch _, excess := m.Live.Failures(host.Live, since); {
-		case isOriginDown(m) || excess >= minFailures:
+		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
-		case excess > 0 && now.Sub(since) < suspicionTime:
+		case excess > 0 && now.Sub(since) < suspicionTime, readBeat(m).HomePages.Pending:
 			o = rollout.Undecided
 		}
 	}
@@ -138,13 +138,11 @@ func (g *Guard) judgeRemoval(
 		if m == host || hasLeft(m) {
 			continue
 		}
-		var other rollout.Beat
-		if m.Node != nil {
-			other = rollout.ParseBeat(m.Node.Deployment)
-		}
+		other := readBeat(m)
 		isSole = isSole && m.Node == nil && !b.WantsDrain // a deployment counts only agents
 		switch {
 		case !g.seemsWorking(m, host, now):
+		case other.WantsDrain && !b.Step.Drains(): // otherwise that drain has to allow for host
 		case other.Step.IsQueued() && b.WantsDrain:
 			queued = append(queued, m)
 		case other.Step.IsQueued() && b.Step.IsQueued() && other.MayPrecede(m.Node.ID.String(), b, host.Node.ID.String()):
@@ -154,6 +152,9 @@ func (g *Guard) judgeRemoval(
 	}
 	if isSole {
 		return rollout.SoleMember
+	}
+	if readBeat(host).HomePages.Pending {
+		return rollout.Undecided
 	}
 	// Of two members that wait for their turns, one stays in service.
 	switch max(g.reach(ctx, staying, 1, now), g.reach(ctx, queued, 2, now)) {
@@ -191,10 +192,29 @@ func (g *Guard) WouldEmpty(ctx context.Context, f *node.Farm, isRemoved func(*no
 }
 
 // seemsWorking reports whether beats and requests suggest that m can replace the other member. If
-// all pages fail at both, it can, so that a broken farm can be repaired.
+// both fail in the same way, it can, so that a broken farm can be repaired.
 func (g *Guard) seemsWorking(m, other *node.Member, now time.Time) bool {
-	wantsDrain := m.Node != nil && rollout.ParseBeat(m.Node.Deployment).WantsDrain
-	return m.Unfit() == "" && !isSilent(m, now) && !wantsDrain && (!g.failsPages(m, now) || g.failsPages(other, now))
+	return m.Unfit() == "" && !isSilent(m, now) && !FailsHomePage(m, other) &&
+		(!g.failsPages(m, now) || g.failsPages(other, now))
+}
+
+// FailsHomePage reports whether the home page fails at m but not at the other member. Some
+// applications have none.
+func FailsHomePage(m, other *node.Member) bool {
+	fails := func(m *node.Member) bool {
+		bits := readBeat(m).HomePages.Failing
+		return bits != 0 &&
+			bits>>uint(slices.IndexFunc(m.Node.Services, func(s node.Service) bool { return s.Farm == m.Farm }))&1 != 0
+	}
+	return fails(m) && !fails(other) && !readBeat(other).HomePages.Pending
+}
+
+// readBeat returns the zero value for a static server.
+func readBeat(m *node.Member) rollout.Beat {
+	if m.Node == nil {
+		return rollout.Beat{}
+	}
+	return rollout.ParseBeat(m.Node.Deployment)
 }
 
 func (g *Guard) failsPages(m *node.Member, now time.Time) bool {

@@ -53,6 +53,9 @@ func (g *Guard) reach(ctx context.Context, members []*node.Member, want int, now
 
 // reachMember returns the current result for m, and starts a probe if one is due.
 func (g *Guard) reachMember(ctx context.Context, m *node.Member, now time.Time) reachability {
+	if readBeat(m).HomePages.Pending {
+		return unknown
+	}
 	if m.Self || !probes.IsSafeToProbe(m) {
 		return reachable
 	}

@@ -197,7 +197,7 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 }
 
 func TestRepliesReachEveryToken(t *testing.T) {
-	for objection, beats := range map[Objection]uint64{NoObjection: 4, LastMember: 10} {
+	for objection, beats := range map[Objection]uint64{NoObjection: 4, LastMember: 11} {
 		var replies []Reply
 		for token := uint64(201); token > 0; token-- {
 			replies = append(replies, Reply{Report{Token: token, Objection: objection}, true, token > 1})

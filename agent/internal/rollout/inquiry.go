@@ -34,7 +34,8 @@ func (h *Host) ReadInquiry(v *View) Inquiry {
 		Uncertain: len(v.members()) == 0 && !h.isSoleMemberConfirmed(v),
 	}
 	for _, p := range v.Peers {
-		if (p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Legacy && !p.Left && !h.acked[p.ID] {
+		if (p.Balancer || p.isMember(v.Farms)) && !p.Silent && !p.Legacy && !p.Left &&
+			(!h.acked[p.ID] || p.Beat.HomePages.Pending) {
 			q.Complete = false
 		}
 		q.Uncertain = q.Uncertain || p.Silent && p.isMember(v.Farms)
