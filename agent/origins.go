@@ -121,6 +121,7 @@ func newOriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, 
 	return sampler.OriginConfig{
 		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
 		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(healthCheckDialer(c.Reach, c.Origin, cache)),
+		Timeout: c.CheckTimeout,
 	}
 }
 
@@ -217,8 +218,11 @@ func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
 }
 
 // probeNewOrigins checks each new origin once and waits, so that the first beat and the first
-// request see its health.
+// request see its health. A long check_timeout must not delay a start or an upgrade, so a slow
+// origin stays down until its next check.
 func probeNewOrigins(ctx context.Context, serves []*localOrigin) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range serves {
 		if s.stopChecks == nil {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"time"
 
 	"backhand/gossip/node"
 )
@@ -29,6 +30,8 @@ type Serve struct {
 	Check string
 	// CheckHost is the Host header of the health check. Default: the host of Origin.
 	CheckHost string
+	// CheckTimeout limits one health check. Default: one second.
+	CheckTimeout time.Duration
 	// StatusURL is a mod_status (?auto), stub_status or php-fpm page that reports busy workers.
 	StatusURL *url.URL
 	// Default selects this origin, among several, for requests that match no route.
@@ -53,6 +56,7 @@ func (p *parser) readServe(s *section) {
 			`serve.check is %q: use a path that begins with /, such as "/health"`, v.Check)
 	}
 	v.CheckHost = readCheckHost(s)
+	v.CheckTimeout = s.Duration("check_timeout", time.Second, time.Second, time.Minute)
 	v.StatusURL = readPageURL(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Bool("default")
 	v.Reach = p.readConnectionSettings(s, v.Origin)

@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// A health check must pass several times, each in half the time that the agent allows.
+// A health check must pass several times, and be cheap enough to run every second.
 const (
 	checkTrials        = 3
 	checkTrialTimeout  = 500 * time.Millisecond

@@ -20,6 +20,7 @@ import (
 
 func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 	type pages = map[string]int
+	const timeout = `check_timeout = "10s"`
 	const root, slow, flaky = "127.0.0.1:8080/", -1, -2
 	for name, c := range map[string]struct {
 		sites string
@@ -67,7 +68,7 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 					got += strings.TrimSpace(line)
 				}
 			}
-			if got != c.want {
+			if got, hasTimeout := strings.Replace(got, timeout, "", 1), strings.Contains(got, timeout); got != c.want || hasTimeout != (got != "") {
 				t.Errorf("%s: the file has %q, want %q", name, got, c.want)
 			}
 			time.Sleep(time.Second) // for the slow page

@@ -137,6 +137,8 @@ allow = ["127.0.0.0/8", "::1/128"{{range .Accept}}{{if .Addr.IsPrivate}}, {{toml
 {{- define "check" -}}
 # The health check: a page that fails when the application does. The host then gets no requests.
 {{if or .IsSuggestion (not .Path)}}# {{end}}check = {{toml (or .Path "/health")}}
+# The check may have to wait for a worker.
+{{if or .IsSuggestion (not .Path)}}# {{end}}check_timeout = "10s"
 {{if .Host}}{{if .IsSuggestion}}# {{end}}check_host = {{toml .Host}}
 {{end}}{{end}}`))
 
