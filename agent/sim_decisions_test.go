@@ -79,6 +79,9 @@ func TestSplitSurvivesRouteEdits(t *testing.T) {
 		if err != nil || len(all) != 1 || !strings.HasPrefix(all[0].Route, "b.example,") || all[0].Override["green"] != 100 {
 			s.errorf("the splits are %+v, %v; want only the new name", all, err)
 		}
+		_, err = lb1.client().Split(s.ctx, SplitCommand{Route: "www.example/shop", Reset: true})
+		s.must(err)
+		s.wantOnly("blue", "/shop/", lb1)
 	})
 }
 

@@ -147,7 +147,7 @@ func checkMembers(route string, shares proxy.Split, responses []splitResponse) e
 		hasMembers := func(farm string) bool { return !slices.Contains(r.Empty, farm) }
 		if r.Splits[route].Allows(next) && !slices.ContainsFunc(used, hasMembers) {
 			return fmt.Errorf("nothing was changed, because %s has no available member of %s: "+
-				"start one, or use --force", r.node.Name, strings.Join(used, " or "))
+				"start or undrain one, or use --force", r.node.Name, strings.Join(used, " or "))
 		}
 	}
 	return nil
@@ -184,6 +184,10 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 	shares, _ := proxy.ParseSplit(c.Shares) // nil for a query or a reset
 	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
 	responses := s.askUnderAllNames(ctx, splitQuery{Route: c.Route}, confirms)
+	if name := newNameOf(c.Route, responses); name != "" { // a rollback script must keep working
+		c.Route = name
+		responses = s.askUnderAllNames(ctx, splitQuery{Route: c.Route}, confirms)
+	}
 	if err := s.checkCommand(c.Route, shares, responses); err != nil {
 		return nil, err
 	}
@@ -230,9 +234,6 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 		if r.err != nil {
 			failures = append(failures, fmt.Sprintf("%s (%v)", r.node.Name, r.err))
 		}
-	}
-	if name := newNameOf(route, responses); name != "" {
-		return fmt.Errorf("route %q is now named %q: use that name", route, name)
 	}
 	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.override(route) != nil {
 		return nil // an override can outlive its route

@@ -12,7 +12,8 @@ import (
 
 // This file lets a split command reach a route that only some load balancers have renamed.
 
-// isSameSite reports whether two splits can be versions of one route: one has all farms of the other.
+// isSameSite reports whether two splits can be versions of one route: one has all farms of the
+// other.
 func isSameSite(a, b proxy.Split) bool { return listsFarms(a, b) || listsFarms(b, a) }
 
 // otherNames returns the names under which some load balancers have the route. It also returns
