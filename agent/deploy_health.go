@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -31,7 +32,7 @@ func (d *deployer) checkOrigins(ctx context.Context) {
 	d.mu.Unlock()
 	switch a := d.agent; {
 	case needsBaseline:
-		answered, _ = a.requestHomePages(ctx)
+		answered, _ = a.requestHomePages(ctx, homePageTimeoutBefore)
 		d.mu.Lock()
 		d.host.RecordBaseline(began, answered)
 		d.mu.Unlock()
@@ -49,7 +50,7 @@ func (d *deployer) checkOrigins(ctx context.Context) {
 func (d *deployer) watchHomePages(ctx context.Context, v *rollout.View) {
 	own := d.host.Beat()
 	isNeeded := !own.Step.IsInstalling() &&
-		slices.ContainsFunc(d.agent.config.Load().Serve, func(s config.Serve) bool { return s.Check == "" }) &&
+		slices.ContainsFunc(d.agent.config.Load().Serve, mayHangUnnoticed) &&
 		slices.ContainsFunc(v.Peers, func(p rollout.Peer) bool {
 			return len(p.Farms) > 0 && !p.Silent && (own.IsAboutToLeave() || p.Beat.IsAboutToLeave())
 		})
@@ -61,30 +62,52 @@ func (d *deployer) watchHomePages(ctx context.Context, v *rollout.View) {
 	default:
 		ctx, d.stopHomePages = context.WithCancel(ctx)
 		d.homePages.Pending = true
-		d.checkers.Go(func() {
-			for more := true; more; more = component.Sleep(ctx, homePageInterval) {
-				_, failing := d.agent.requestHomePages(ctx)
-				d.mu.Lock()
-				if ctx.Err() == nil {
-					d.homePages = rollout.HomePages{Failing: failing}
-				}
-				d.mu.Unlock()
-			}
-		})
+		d.checkers.Go(func() { d.pollHomePages(ctx) })
 	}
 }
 
-// requestHomePages requests the home page of each origin without a check. It returns the farms
-// that answer, and the others in the format of rollout.HomePages.
-func (a *Agent) requestHomePages(ctx context.Context) (answered []string, failing uint64) {
+// mayHangUnnoticed reports whether the regular health check would not notice a hang soon.
+func mayHangUnnoticed(s config.Serve) bool { return s.Check == "" || s.CheckTimeout > homePageInterval }
+
+// pollHomePages updates d.homePages until ctx is done. An application that has answered may become
+// slow under the load of the leaving member. That delays the command, but is not yet a failure.
+func (d *deployer) pollHomePages(ctx context.Context) {
+	publish := func(ctx context.Context, result rollout.HomePages) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if ctx.Err() == nil {
+			d.homePages = result
+		}
+	}
+	_, failing := d.agent.requestHomePages(ctx, homePageTimeoutBefore)
+	for {
+		publish(ctx, rollout.HomePages{Failing: failing})
+		if !component.Sleep(ctx, homePageInterval) {
+			return
+		}
+		request, cancel := context.WithCancel(ctx)
+		if failing == 0 {
+			d.checkers.Go(func() {
+				component.Sleep(request, homePageInterval)
+				publish(request, rollout.HomePages{Pending: true})
+			})
+		}
+		_, failing = d.agent.requestHomePages(request, homePageTimeoutAfter)
+		cancel()
+	}
+}
+
+// requestHomePages requests the home page of each origin that may hang unnoticed, or the page of
+// its check. It returns the farms that answer, and the others in the format of rollout.HomePages.
+func (a *Agent) requestHomePages(ctx context.Context, timeout time.Duration) (answered []string, failing uint64) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	for i, s := range a.config.Load().Serve {
-		if s.Check != "" {
+		if !mayHangUnnoticed(s) {
 			continue
 		}
 		requests.Go(func() {
-			problem := a.checkOrigin(ctx, s, homePageTimeoutBefore)
+			problem := a.checkOrigin(ctx, s, timeout)
 			mu.Lock()
 			defer mu.Unlock()
 			if problem == "" {
@@ -117,7 +140,7 @@ func (a *Agent) findUnhealthyOrigin(ctx context.Context, answered []string) stri
 func (a *Agent) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
 	check := newOriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
 	if homePageTimeout != 0 {
-		check.Check, check.Timeout = "/", homePageTimeout
+		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout
 		check.Good = func(status int) bool { return status < http.StatusInternalServerError }
 	}
 	origin, err := sampler.NewOrigin(check)

@@ -38,6 +38,7 @@ type deployProgress struct {
 	Step    rollout.Step
 	Reason  string   // what the step is waiting for
 	Error   string   // why the deployment did not succeed
+	Retreat string   // why the host is returning without having run the program
 	Drained bool     // the host is out of service
 	Legacy  []string // peers that do not know deployments
 }
@@ -162,7 +163,7 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	}
 	return deployProgress{
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error, Legacy: d.legacy,
-		Drained: d.agent.State() == node.Draining,
+		Drained: d.agent.State() == node.Draining, Retreat: h.Retreat,
 	}, nil
 }
 

@@ -49,8 +49,7 @@ func checkDrain(c Command, last []string, q rollout.Inquiry) error {
 	switch objection := cmp.Or(q.LastMember, q.SoleMember); {
 	case len(last) > 0 && q.Uncertain:
 		return fmt.Errorf("the node receives no beats from another available member of %s: "+
-			"run 'backhand doctor' there, or 'backhand forget' for a member that is gone",
-			strings.Join(last, " and "))
+			"run 'backhand doctor' there", strings.Join(last, " and "))
 	case len(last) > 0:
 		return newLastMemberError(last)
 	case objection.IsSet():

@@ -89,7 +89,7 @@ func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
 			d := s.deploy(s.members[0], goodRelease, Deployment{})
 			d.host.waitForStep(rollout.Finishing)
 			inject(s)
-			s.waitFor(10*time.Second, "the return", func() bool { return d.host.agent.State() == node.Up })
+			s.waitFor(20*time.Second, "the return", func() bool { return d.host.agent.State() == node.Up })
 			s.wantServedBy(s.fronts[0], d.host)
 			time.Sleep(35 * time.Second)
 			s.wantRuns(0, d)
@@ -150,10 +150,43 @@ func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 			if bad == brokenAPI { // the others must be found without any client
 				s.startTraffic(s.fronts[0], "/", "/page", "/api/")
 			}
-			all := s.deployAll(bad, Deployment{Grace: time.Millisecond})
+			all := s.deployAll(bad, Deployment{})
 			s.wantError(s.wait(all...), "the command was not run")
 			s.wantRuns(1, all...)
 			s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})...))
+		})
+	}
+}
+
+func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
+	simulateSite(t, twoMembers, func(s *simSite) {
+		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
+		next := s.deploy(s.members[1], brokenAPI, Deployment{})
+		next.host.waitForStep(rollout.Draining)
+		time.Sleep(time.Second)
+		s.visitor.get(s.fronts[0], "/api/")
+		time.Sleep(20 * time.Second)
+		s.wantRuns(0, next)
+		s.must(s.wait(next)) // one error is no proof
+	})
+}
+
+// The other member's health checks wait for a worker whenever it has all the clients.
+func TestDeploymentOnABusyFarm(t *testing.T) {
+	for check, want := range map[string]string{
+		"": "<nil>", "check = '/'\ncheck_timeout = '10s'": "<nil>", "check = '/'": "returned to service 5 times",
+	} {
+		simulateSite(t, twoMembers, func(s *simSite) {
+			h, other := s.members[0], s.members[1]
+			other.reload(other.settings + check)
+			s.repeat(500*time.Millisecond, func() {
+				if next := map[bool]release{true: overloaded, false: goodRelease}[h.step().Drains()]; next != other.app.current() {
+					other.app.set(next)
+				}
+			})
+			if err := s.wait(s.deploy(h, goodRelease, Deployment{Grace: 20 * time.Second})); !strings.Contains(fmt.Sprint(err), want) {
+				s.errorf("%q: deploy ends with %v, want %s", check, err, want)
+			}
 		})
 	}
 }
@@ -166,7 +199,7 @@ func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 			next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
 			next.host.waitForStep(rollout.Draining)
 			s.members[0].app.set(deadRelease)
-			next.host.wantFinding(findingDeployment, "www1 has been failing since its deployment")
+			next.host.wantFinding(findingDeployment, "www1 has been failing")
 			s.wantRuns(0, next)
 			s.members[0].app.set(goodRelease)
 			s.must(s.wait(next))
@@ -180,7 +213,7 @@ func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 		first := s.deploy(s.members[0], brokenAPI, Deployment{})
 		first.host.waitForStep(rollout.Draining)
 		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour})
-		second.host.wantFinding(findingDeployment, "www1 has been failing since its deployment")
+		second.host.wantFinding(findingDeployment, "www1 has been failing")
 		s.must(s.wait(s.deploy(first.host, goodRelease, Deployment{})))
 		s.wantError(s.wait(second), "the deployment failed on www1")
 		s.wantRuns(0, second)

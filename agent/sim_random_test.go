@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -12,19 +11,14 @@ import (
 	"backhand/agent/internal/hostnet/hostnettest"
 )
 
-var simSeeds = flag.String("sim.seeds", "", "the range of seeds for TestRandomClusters, such as 1-1000")
+var simSeeds = flag.String("sim.seeds", "1-3", "the range of seeds for TestRandomClusters")
 
 // TestRandomClusters draws a layout, commands and faults from each seed. simRules checks the
-// responses to clients all the time. In the end, the remedies in the status must repair the cluster.
+// responses to clients all the time. In the end, the documented remedies must repair the cluster.
 func TestRandomClusters(t *testing.T) {
-	first, last := uint64(1), uint64(3)
-	if os.Getenv("BACKHAND_TEST") == "all" {
-		last = 36
-	}
-	if *simSeeds != "" {
-		if _, err := fmt.Sscanf(*simSeeds, "%d-%d", &first, &last); err != nil {
-			t.Fatalf("-sim.seeds: %v", err)
-		}
+	var first, last uint64
+	if _, err := fmt.Sscanf(*simSeeds, "%d-%d", &first, &last); err != nil {
+		t.Fatalf("-sim.seeds: %v", err)
 	}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync"
@@ -22,7 +23,8 @@ type release string
 const (
 	goodRelease    release = "good"
 	deadRelease    release = "dead"       // the web server responds with 502
-	hangingRelease release = "hanging"    // there is no response
+	hangingRelease release = "hanging"    // the web server gives up after a minute
+	overloaded     release = "overloaded" // requests wait for a worker
 	brokenAPI      release = "broken-api" // only /api/ fails
 	missingAssets  release = "new-assets" // /assets/ is not found, which is no fault
 	installing     release = "installing" // like deadRelease, during a deployment
@@ -83,7 +85,10 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch release := a.current(); {
 	case release == hangingRelease:
-		<-r.Context().Done()
+		component.Sleep(r.Context(), time.Minute)
+		w.WriteHeader(http.StatusGatewayTimeout)
+	case release == overloaded:
+		time.Sleep(8 * time.Second)
 	case release == deadRelease, release == installing:
 		w.WriteHeader(http.StatusBadGateway)
 	case release == brokenAPI && strings.HasPrefix(r.URL.Path, "/api/"), r.URL.Query().Get("fail") == "true":
@@ -153,7 +158,8 @@ func (s *simSite) addMember() *simHost {
 // startTraffic keeps sending requests that a load balancer cannot retry, and counts the failures.
 func (s *simSite) startTraffic(front *simHost, paths ...string) {
 	for _, path := range paths {
-		s.repeat(300*time.Millisecond, func() {
+		s.repeat(200*time.Millisecond, func() {
+			time.Sleep(rand.N(200 * time.Millisecond)) // in lockstep, each path would stay with one member
 			status, _ := s.visitor.send(http.MethodPost, fmt.Sprintf("http://%v%s?wait=50ms", front.addr, path))
 			if status != http.StatusOK && s.failures.Add(1) <= 10 {
 				s.logf("a client of %v gets %d for %s", front, status, path)

@@ -127,7 +127,7 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 }
 
 // sendNodeCommand drains or undrains the named node. An empty name means this host, which needs no
-// --force if it is the only member of its farm: the shutdown scripts of single servers rely on that.
+// --force if it is the only member of its farm: shutdown scripts of single servers rely on that.
 func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
 	s, err := a.Command(c.Context, agent.Command{
 		Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(),

@@ -16,7 +16,7 @@ type failureScore struct {
 const (
 	pointsPerFailure = 2
 	maxFailurePoints = 4 * pointsPerFailure
-	// usualFailureShare is the share of errors from which a member does not count as serving a class.
+	// usualFailureShare is the share of errors from which a member counts as failing a class too.
 	usualFailureShare = 0.05
 )
 

@@ -121,7 +121,7 @@ func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o 
 		switch _, excess := m.Live.Failures(host.Live, since); {
 		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
-		case excess > 0 && now.Sub(since) < suspicionTime, readBeat(m).HomePages.Pending:
+		case (excess > 0 || readBeat(m).HomePages.Pending) && now.Sub(since) < suspicionTime:
 			o = rollout.Undecided
 		}
 	}

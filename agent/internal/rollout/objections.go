@@ -52,8 +52,8 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 				member = v.Peers[i].Name
 			}
 			return Delay{
-				fmt.Sprintf("%s has been failing since its deployment, according to %s", member, r.from),
-				"see 'backhand errors', and repair or roll back that host with 'backhand deploy'",
+				fmt.Sprintf("%s has been failing or unreachable since its deployment, according to %s", member, r.from),
+				"see 'backhand status' there, and repair the host or roll it back with 'backhand deploy'",
 			}
 		default:
 			return Delay{
@@ -113,14 +113,17 @@ func (h *Host) findFailedRelease(v *View) string {
 		failedMeanwhile := seen && p.Beat.Failure != 0 && p.Beat.Failure != before
 		// If a repair was started on all hosts at once, the member's command may be a little late.
 		staysFailed := h.isStoppedBy(&p, v) && h.acked[p.ID] && v.Now.Sub(h.began) > v.Silence
-		// After a rollback there would be no objection left, and this host would install the release.
+		// A rollback would end the objection, and this host would install the release.
 		isRolledBack := bad.IsSet() && h.deployedPeers[p.ID] && p.Beat.Step.IsBeforeProgram()
 		if failedMeanwhile || staysFailed || isRolledBack {
 			return fmt.Sprintf("the deployment failed on %s: repair that host with 'backhand "+
 				"deploy' or 'backhand undrain', and then try again", p.Name)
 		}
 		if p.Beat.Step.IsInstalling() {
-			h.deployedPeers[p.ID], h.badSince = true, time.Time{}
+			h.deployedPeers[p.ID] = true
+		}
+		if p.Beat.Step.HasTurn() { // possibly for the repair
+			h.badSince = time.Time{}
 		}
 	}
 	if !bad.IsSet() {
