@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/farmguard"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/agent/internal/rollout"
 	"backhand/gossip/node"
@@ -265,6 +266,25 @@ func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 			s.must(s.fronts[0].command("drain", s.members[0]))
 		})
 	}
+}
+
+func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 6}, func(s *simSite) {
+		quickly := Deployment{Grace: time.Millisecond}
+		s.must(s.wait(s.deploy(s.members[4], goodRelease, quickly), s.deploy(s.members[5], goodRelease, quickly)))
+		s.members[4].app.set(brokenAPI)
+		s.waitFor(time.Minute, "errors", func() bool {
+			s.visitor.get(s.fronts[0], "/api/")
+			return farmguard.FindMember(s.fronts[0].agent.Snapshot().Farm("web"), s.members[4].agent.state.id).Live.Failed() >= 3
+		})
+		s.members[5].app.set(deadRelease)
+		var all []*simDeploy
+		for _, h := range s.members {
+			all = append(all, s.deploy(h, goodRelease, quickly))
+			time.Sleep(500 * time.Millisecond)
+		}
+		s.must(s.wait(all...))
+	})
 }
 
 func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {

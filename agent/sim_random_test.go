@@ -149,10 +149,15 @@ func (r *randomCluster) setServer() {
 	})
 }
 
+// editRoutes gives all load balancers a new file, and reloads the running ones in turn.
 func (r *randomCluster) editRoutes() {
 	r.edits++
+	r.layout.frontSettings = withShopHost(r.layout.frontSettings, fmt.Sprintf("shop%d.example", r.edits))
+	for _, h := range r.fronts {
+		h.settings = routeToWeb + r.layout.frontSettings
+	}
 	for _, h := range r.running(r.fronts) {
-		h.addShopHost(fmt.Sprintf("shop%d.example", r.edits))
+		h.reload(h.settings)
 		time.Sleep(time.Second)
 	}
 }

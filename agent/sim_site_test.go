@@ -277,7 +277,7 @@ func (c *simCluster) addStaticFarm(name string, size int) (servers []*simHost, s
 }
 
 // addShop starts the static farms blue, with two servers, and green. It returns the servers of
-// blue, and the settings for a load balancer that splits shopRoute between the farms.
+// blue, and the settings for a load balancer that splits /shop/ between the farms.
 func (c *simCluster) addShop() (blueServers []*simHost, settings string) {
 	blueServers, blue := c.addStaticFarm("blue", 2)
 	_, green := c.addStaticFarm("green", 1)
@@ -293,10 +293,12 @@ split = { blue = 100, green = 0 }
 `
 }
 
-// addShopHost adds a host name to the route with the split, and reloads.
-func (h *simHost) addShopHost(name string) {
-	h.reload(strings.Replace(h.settings, "host = [", fmt.Sprintf("host = [%q, ", name), 1))
+// withShopHost adds a host name to the route with the split.
+func withShopHost(settings, name string) string {
+	return strings.Replace(settings, "host = [", fmt.Sprintf("host = [%q, ", name), 1)
 }
+
+func (h *simHost) addShopHost(name string) { h.reload(withShopHost(h.settings, name)) }
 
 // splitShop sends all clients of the shop to one farm.
 func (h *simHost) splitShop(farm string) error {

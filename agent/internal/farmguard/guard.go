@@ -119,6 +119,7 @@ func (g *Guard) judgeRelease(f *node.Farm, host *node.Member, now time.Time) (o 
 			continue
 		}
 		switch _, excess := m.Live.Failures(host.Live, since); {
+		case FailsHomePage(host, m): // host needs a repair more
 		case isOriginDown(m) || FailsHomePage(m, host) || excess >= minFailures:
 			return rollout.BadRelease, m.Node
 		case (excess > 0 || readBeat(m).HomePages.Pending) && now.Sub(since) < suspicionTime:
