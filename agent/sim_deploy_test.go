@@ -13,6 +13,7 @@ import (
 	"backhand/agent/internal/farmguard"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/agent/internal/rollout"
+	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )
 
@@ -81,6 +82,7 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 }
 
 func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
+	lab.Long(t)
 	for name, inject := range memberFaults {
 		simulateLayouts(t, name, twoMembers, func(s *simSite) {
 			for range 2 { // one for each member
@@ -146,6 +148,7 @@ func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 }
 
 func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
+	lab.Long(t)
 	for _, bad := range []release{deadRelease, hangingRelease, brokenAPI} {
 		simulateLayouts(t, string(bad), siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 			if bad == brokenAPI { // the others must be found without any client
@@ -239,6 +242,7 @@ func TestUsualErrorsDoNotStopADeployment(t *testing.T) {
 }
 
 func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
+	lab.Long(t)
 	for _, check := range []bool{false, true} {
 		for broken := 1; broken <= 2; broken++ {
 			simulateSite(t, siteLayout{fronts: 1, members: 2, check: check}, func(s *simSite) {
@@ -269,6 +273,7 @@ func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 }
 
 func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
+	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 6}, func(s *simSite) {
 		quickly := Deployment{Grace: time.Millisecond}
 		s.must(s.wait(s.deploy(s.members[4], goodRelease, quickly), s.deploy(s.members[5], goodRelease, quickly)))
