@@ -31,7 +31,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 	}
 	for _, h := range hosts {
 		h.until("drain --wait reports the request", func() bool {
-			code, out := h.command("drain", "--wait", "--timeout", "2s")
+			code, out := h.command("drain", "--force", "--wait", "--timeout", "2s")
 			if code == exitOK {
 				t.Fatalf("%s did not wait: %s", h.name, out)
 			}
@@ -46,7 +46,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 		t.Errorf("got response %q, want www2", got)
 	}
 	for _, h := range hosts {
-		h.do("drain", "--wait", "--timeout", "1m")
+		h.do("drain", "--force", "--wait", "--timeout", "1m")
 	}
 }
 

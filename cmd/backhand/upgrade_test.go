@@ -319,7 +319,7 @@ func TestHeldRequestsSurviveAnUpgrade(t *testing.T) {
 		"[[farm]]\nname = \"static\"\ncheck = \"/\"\nmember = [{ name = \"s\", url = \"http://%s\" }]\n", staticAddr))
 	for _, h := range []*installed{front, member} {
 		h.start("")
-		h.do("drain")
+		h.do("drain", "--force")
 	}
 	front.sees(status.Draining, front, member)
 	front.sees(status.Down, &installed{name: "s"})
