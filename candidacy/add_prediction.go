@@ -11,7 +11,8 @@ func addPrediction() Spec {
 		Name: "addPrediction", Usage: "addPrediction",
 		Doc: "Adds each redirected request to the chosen member's load until its next beat. This " +
 			"stops one load balancer from redirecting every client to the member that last looked " +
-			"idle. Proxied requests already count while they are active, and are not added again. " +
+			"idle. Proxied requests already count while they are active, and are not added again; " +
+			"instead, nodes with equal load take turns. " +
 			"The Athena API always predicts the members that it returns.\n\n" +
 			"Each request adds 1 to the load average (byLoad, byCost), one busy worker " +
 			"(byBusyChildren) and one busy CPU (byCPU). Static servers are not affected.\n\n" +
@@ -34,7 +35,7 @@ func makeAddPrediction(*Args) Step {
 			}
 			return fmt.Sprintf("%.0f since its last beat", predictedRequests(m))
 		},
-		OnlyFirst: true,
+		OnlyFirst: true, predicts: true,
 	}
 }
 

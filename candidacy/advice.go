@@ -102,7 +102,7 @@ func (a *adviser) checkHerding() {
 				"choose the same member; add \"byRandom\" and \"byLogWindow\" before it, or replace "+
 				"the chain with \"auto\"", st.text)
 			return
-		case st.Sorts && st.sortsByCurrentLoad:
+		case st.Sorts && st.loadSorter != nil:
 			if !a.hasStep("addPrediction") {
 				a.advisef(st.number, "%q does not see redirected requests, so between beats it keeps "+
 					"choosing the same few members; add \"addPrediction\"", st.text)

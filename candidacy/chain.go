@@ -103,7 +103,8 @@ func (c *Chain) adaptToLoadSorters() {
 	sorterFollows := false
 	for i, s := range slices.Backward(c.steps) {
 		switch {
-		case s.sortsByCurrentLoad:
+		case s.loadSorter != nil:
+			s.loadSorter.takesTurns = slices.ContainsFunc(c.steps, func(s Step) bool { return s.predicts })
 			c.steps[i].Sorts, sorterFollows = redirects, true
 		case s.isLogWindow && sorterFollows:
 			c.steps[i] = newLogWindow(2)

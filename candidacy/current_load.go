@@ -77,16 +77,26 @@ type loadSorter struct {
 	traffic trafficScorer
 	load    func(scoring, *node.Member) float64
 	note    func(scoring, *node.Member) string
+
+	takesTurns bool // the chain has addPrediction, so ties go to the node that has waited longest
 }
 
 func (l *loadSorter) step() Step {
-	return Step{Run: l.sort, First: l.moveBestToFront, Note: l.explain, sortsByCurrentLoad: true}
+	return Step{Run: l.sort, First: l.moveBestToFront, Note: l.explain, loadSorter: l}
 }
 
 // sort orders by health and then by load. An added penalty would not do, because the load average
 // of the healthy members can be arbitrarily high.
 func (l *loadSorter) sort(req *Request, in []*node.Member) []*node.Member {
 	s := l.traffic.newScoring(req)
+	if l.takesTurns {
+		sortBy(in, func(m *node.Member) float64 {
+			if m.Node == nil {
+				return 0
+			}
+			return -float64(m.Live.Skipped(s.class))
+		})
+	}
 	sortBy(in, func(m *node.Member) float64 { return l.load(s, m) })
 	tolerated := partlyFailing // it is better than an overloaded member
 	if slices.ContainsFunc(in, func(m *node.Member) bool {
@@ -99,7 +109,7 @@ func (l *loadSorter) sort(req *Request, in []*node.Member) []*node.Member {
 
 func (l *loadSorter) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
 	s := l.traffic.newScoring(req)
-	if slices.ContainsFunc(in, func(m *node.Member) bool { return s.health(m) != healthy }) {
+	if l.takesTurns || slices.ContainsFunc(in, func(m *node.Member) bool { return s.health(m) != healthy }) {
 		return l.sort(req, in)
 	}
 	return moveMinToFront(in, func(m *node.Member) float64 { return l.load(s, m) })

@@ -225,3 +225,20 @@ func TestRedirectingChainCanHerd(t *testing.T) {
 		}
 	}
 }
+
+// Each request ends before the next, so the load is always equal.
+func TestAddPredictionSpreadsSequentialRequests(t *testing.T) {
+	for _, function := range loadSorters {
+		req := candidacytest.Request(withSnapshots("www1\nwww2")())
+		c := candidacytest.Chain(candidacy.Builtin(), function, "addPrediction")
+		buf := make([]*node.Member, 0, 3)
+		allocations := testing.AllocsPerRun(9, func() { // and once to warm up
+			m := c.Select(req, c.AppendCandidates(buf, req, nil))[0]
+			m.Live.StartClass(node.ClassOf(req.Method, req.Host, req.Path))
+			m.Live.End()
+		})
+		if n := req.Farm.Members[0].Live.Chosen(); n != 5 || allocations > 0 && !raceDetector() {
+			t.Errorf("%s: www1 got %d of 10 requests, with %v allocations each", function, n, allocations)
+		}
+	}
+}

@@ -67,8 +67,10 @@ type Step struct {
 	maxAge *Age
 	// isPreference marks a step that drops candidates only if better ones remain.
 	isPreference bool
-	// sortsByCurrentLoad marks a loadSorter's step, and isLogWindow marks byLogWindow.
-	sortsByCurrentLoad, isLogWindow bool
+	// isLogWindow marks byLogWindow, and predicts marks addPrediction.
+	isLogWindow, predicts bool
+	// loadSorter is set for a step that sorts by current load.
+	loadSorter *loadSorter
 }
 
 // Ahead says whether a step that at most drops candidates can be precomputed by [Chain.Prepare].
