@@ -38,7 +38,10 @@ func makeByCapacity(*Args) Step {
 
 // maxThroughput returns the member's requests per second with all slots busy, times its weight.
 func maxThroughput(farm *node.Farm, m *node.Member) float64 {
-	return weightedCapacity(m) * slotRate(farm, m)
+	if m.Physical != nil {
+		return m.Slots() * slotRate(farm, m) // Slots includes the weight
+	}
+	return m.Slots() * m.Weight() * slotRate(farm, m)
 }
 
 // slotRate returns the requests per second of one busy slot, or 1 if unknown for the whole farm.

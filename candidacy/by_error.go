@@ -39,9 +39,12 @@ func makeByError(a *Args) Step {
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			if m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Failing {
+			switch avoided := m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Failing; {
+			case avoided && m.Demoted.IsZero():
+				return "skipped to see whether other members also return 4xx or redirects"
+			case avoided:
 				return "demoted for its response statuses"
-			} else if !m.Demoted.IsZero() {
+			case !m.Demoted.IsZero():
 				return "demoted for other requests, or due for a trial"
 			}
 			if n := m.Live.RecentErrors(req.Now, window); n > 0 {

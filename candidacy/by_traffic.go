@@ -202,12 +202,30 @@ func (s *scoring) choose(in []*node.Member, sessions *rotation) int {
 	if s.req.newSession && !s.req.Stream {
 		// The load of the moment says little about a session's lifetime, so spread sessions by
 		// capacity while the member has no queue.
-		i := sessions.next(s.req, in, (*node.Member).Capacity)
+		i := s.nextSessionTurn(in, sessions)
 		if m := in[i]; s.req.penalty(m, s.class) == (node.Penalty{}) && s.req.errorLoad(m) == 0 && s.cost(m) <= max(cost, 1) {
 			return i
 		}
 	}
 	return best
+}
+
+// nextSessionTurn returns the index of the member whose turn it is to get a new session. Sessions
+// cannot move if a guessed capacity turns out wrong, so a capacity that is not configured counts
+// only as far as the farm's load puts it to the test.
+func (s *scoring) nextSessionTurn(in []*node.Member, sessions *rotation) int {
+	smallest, active := math.Inf(1), 0.0
+	for _, m := range in {
+		smallest, active = min(smallest, m.Capacity()), active+s.activeRequests(m)
+	}
+	// Whole multiples change rarely, which keeps the rotation even.
+	tested := smallest * max(1, math.Round(2*active/float64(len(in))/smallest))
+	return sessions.next(s.req, in, func(m *node.Member) float64 {
+		if m.Service != nil && m.Service.Learned || m.Physical != nil && m.Physical.Capacity == 0 {
+			return min(m.Capacity(), tested)
+		}
+		return m.Capacity()
+	})
 }
 
 func (t *trafficScorer) moveBestToFront(req *Request, in []*node.Member) []*node.Member {
@@ -253,9 +271,9 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 // weightedCapacity returns the member's capacity times its weight: its relative traffic share.
 func weightedCapacity(m *node.Member) float64 {
 	if m.Physical != nil {
-		return m.Slots() // already includes the weight
+		return m.Capacity() // already includes the weight
 	}
-	return m.Slots() * m.Weight()
+	return m.Capacity() * m.Weight()
 }
 
 // chooseByWeight returns the index of the candidate to use in a farm with unequal weights. By cost

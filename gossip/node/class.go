@@ -54,6 +54,7 @@ func splitClassPath(path string) (dir, ext string) {
 // lost, which does no harm.
 type classHistory struct {
 	health    outlierDetector
+	trial     rejectionTrial
 	failures  failureScore
 	quick     outlierTest
 	quickTime atomic.Int64           // a response below this duration is implausibly quick
@@ -95,6 +96,7 @@ type Sample struct {
 	Result             Result
 	Took               time.Duration // until the response headers; 0 if that is not meaningful
 	Pinned             bool          // the request could not have gone to another member
+	Status             int           // of the response; 0 if unknown
 }
 
 // Record adds a finished request to the member's history. The time and a bad result of a pinned
@@ -115,6 +117,9 @@ func (l *Live) Record(now time.Time, s Sample) {
 	if h.failures.add(now, s.Result, 1); s.Class < pageClasses {
 		pages.failures.add(now, s.Result, maxFailurePoints)
 	}
+	if l.recordTrial(h, s.Class, &s); s.Class < pageClasses {
+		l.recordTrial(pages, allPages, &s)
+	}
 	if s.Result != Completed && s.Pinned {
 		return
 	}
@@ -131,6 +136,17 @@ func (l *Live) Record(now time.Time, s Sample) {
 		sum, sumSquare := unpackFloats(h.newSums.Load())
 		h.newSums.Store(packFloats(sum+t, sumSquare+t*t))
 		h.newCount.Add(1)
+	}
+}
+
+// recordTrial passes a result to the rejectionTrial in h, the history of class c.
+func (l *Live) recordTrial(h *classHistory, c Class, s *Sample) {
+	if s.Result == Completed {
+		h.trial.addSuccess()
+	} else if farm := l.farm.Load(); farm != nil {
+		if bad := farm.bad[c].Add(1); s.Result == Rejected && !s.Pinned {
+			h.trial.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.isOutlier())
+		}
 	}
 }
 

@@ -68,6 +68,11 @@ func (t *outlierTest) isOutlier() bool {
 	return evidence >= evidenceThreshold
 }
 
+// standsOut reports whether the difference from the farm is both certain and large.
+func (t *outlierTest) standsOut() bool {
+	return t.isOutlier() && isFarAbove(t.badShare(), t.baselineShare())
+}
+
 // outlierDetector compares a member's results with its farm's.
 type outlierDetector struct{ failed, rejected outlierTest }
 
@@ -117,9 +122,7 @@ func (m *Member) StatusMix() StatusMix {
 	return m.Live.health.statusMix()
 }
 
-func (s StatusMix) farAbove(baseline StatusMix) bool {
-	above := func(share, baseline float64) bool {
-		return baseline < maxBaselineShare && share > min(4*baseline+0.08, (1+baseline)/2)
-	}
-	return above(s.Failed, baseline.Failed) || above(s.Rejected, baseline.Rejected)
+// isFarAbove reports whether a share of bad results stands out from the farm's.
+func isFarAbove(share, baseline float64) bool {
+	return baseline < maxBaselineShare && share > min(4*baseline+0.08, (1+baseline)/2)
 }

@@ -30,6 +30,8 @@ const (
 	probeInterval       = 3 * time.Second
 	maxProbeInterval    = time.Minute
 	minRequestsPerProbe = 40
+	// minDownRun is the number of consecutive bad results after which a member counts as down.
+	minDownRun = 3
 )
 
 // Penalty is the reason to send fewer requests of a class to a member. The zero value means none.
@@ -50,6 +52,7 @@ type verdict struct {
 // farmHistory is the state that the members of a farm share across snapshots.
 type farmHistory struct {
 	sent        [numClasses]atomic.Uint32 // requests; the numbers wrap around
+	bad         [numClasses]atomic.Uint32 // those that failed or were rejected
 	sentBefore  [numClasses]uint32        // at the previous snapshot
 	rate        [numClasses]float64       // recent requests per second
 	usualActive float64                   // recent mean of the active requests per member
@@ -115,7 +118,8 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 			f.setSlowness(m, c, m.reportedSlowness(f))
 		}
 		if m.Live.classes.Load() == nil && m.announcesFailures(f) { // as for the Athena API
-			f.demote(m, allPages, true, uint32(minRequestsPerProbe*f.Fronts))
+			m.avoid(allPages, true, uint32(minRequestsPerProbe*f.Fronts))
+			f.demote(m, allPages)
 		}
 	}
 	var measured []classMember
@@ -139,7 +143,12 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 
 // announcesFailures reports whether the member's beats say that it fails far more than its farm.
 func (m *Member) announcesFailures(f *Farm) bool {
-	return m.Detailed() && m.Service.Outlier && m.Service.Mix.farAbove(f.mix)
+	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Failed, f.mix.Failed)
+}
+
+// announcesRejections is like announcesFailures for redirects and 4xx.
+func (m *Member) announcesRejections(f *Farm) bool {
+	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Rejected, f.mix.Rejected)
 }
 
 // reportedSlowness returns how many times slower than its farm the member says it is. That depends
@@ -198,6 +207,7 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		}
 	}
 	typical := -lowerMedian(members, func(m classMember) float64 { return -m.sum / m.count })
+	quickerHalf := lowerMedian(members, func(m classMember) float64 { return m.sum / m.count })
 	quickShare := lowerMedian(members, func(m classMember) float64 { return m.quick.badShare() })
 	for _, m := range members {
 		if m.count == 0 {
@@ -205,8 +215,10 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		}
 		m.quickTime.Store(int64(math.Exp(typical)/quickFactor*1e9) - int64(timeResolution))
 		excess, margin := m.sum/m.count-typical, 2*math.Sqrt(squares/degrees/m.count)
-		if excess-margin > math.Log(1.2) { // see setCapacities
-			m.Live.slowAt = f.history.comparedAt
+		// See setCapacities. A large member should not be slower, nor a small one quicker.
+		if m.Slots() > f.LearnedSlots && m.sum/m.count-quickerHalf-margin > math.Log(1.2) ||
+			m.Slots() < f.LearnedSlots && -excess-margin > math.Log(1.2) {
+			m.Live.refutedAt = f.history.comparedAt
 		}
 		// Use the reported slowness as far as our own samples allow. It is no evidence if it is
 		// within the typical time of this class, or within the noise of widely varying times.
@@ -219,33 +231,60 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 	}
 }
 
-// compareResults demotes the members whose results stand out, and schedules their probes.
+// compareResults avoids the members whose results stand out.
 func (f *Farm) compareResults(c Class, members []classMember) {
 	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.statusMix() })
+	var suspects []classMember // see rejectionTrial
+	succeeding := 0
 	for _, m := range members {
 		m.health.setBaseline(baseline)
-		announced := m.announcesFailures(f)
-		confirmed := announced && c != allPages && m.badRun.Load() > 0
-		if !confirmed && !(m.health.isOutlier() && m.health.statusMix().farAbove(baseline)) {
-			continue
+		switch lastWasBad := c != allPages && m.badRun.Load() > 0; {
+		case m.health.failed.standsOut(), lastWasBad && m.announcesFailures(f):
+			f.scheduleProbe(m, c, m.announcesFailures(f), true)
+		case m.health.rejected.standsOut(), lastWasBad && m.announcesRejections(f):
+			suspects = append(suspects, m)
+		case m.badRun.Load() < minDownRun:
+			succeeding++
 		}
-		// The beats tell all fronts when announced failures end, so each can probe less often.
-		age, skips := f.history.comparedAt.Sub(FromNanos(m.lastBadAt.Load())), uint32(minRequestsPerProbe)
-		if age <= probeInterval {
-			skips = math.MaxUint32
-		} else if announced && f.Fronts > 1 {
-			skips *= 2
-		}
-		if age <= maxProbeInterval || announced && age <= maxProbeInterval*time.Duration(f.Fronts) {
-			f.demote(m.Member, c, confirmed || m.badRun.Load() >= 3, skips)
+	}
+	for _, m := range suspects {
+		if m.trial.isOutvoted(succeeding, len(suspects)) {
+			f.scheduleProbe(m, c, m.announcesRejections(f), m.trial.isConfirmed())
 		}
 	}
 }
 
-// demote avoids the member for a class until it has skipped so many requests.
-func (f *Farm) demote(m *Member, c Class, down bool, skips uint32) {
+// scheduleProbe avoids the member until its next trial request, and demotes it if its fault is
+// confirmed. announced says that its beats report the fault too.
+func (f *Farm) scheduleProbe(m classMember, c Class, announced, confirmed bool) {
+	age := f.history.comparedAt.Sub(FromNanos(m.lastBadAt.Load()))
+	skips, maxAge := uint32(minRequestsPerProbe), maxProbeInterval
+	if announced && f.Fronts > 1 { // the beats tell all fronts when the fault ends
+		skips, maxAge = 2*skips, maxAge*time.Duration(f.Fronts)
+	}
+	if age > maxAge {
+		return
+	}
+	if confirmed && age <= probeInterval {
+		skips = math.MaxUint32
+	}
+	run := m.badRun.Load()
+	m.avoid(c, run >= minDownRun || run > 0 && announced && c != allPages, skips)
+	if confirmed {
+		f.demote(m.Member, c)
+	}
+}
+
+// avoid penalizes the member for a class until it has skipped so many requests.
+func (m *Member) avoid(c Class, down bool, skips uint32) {
 	v := m.verdict(c)
-	v.Failing, v.Down, v.errorSkips = true, down, skips
-	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= skips)
+	v.Down, v.errorSkips = down, skips
+}
+
+// demote reports that the member is at fault in a class for which it is avoided.
+func (f *Farm) demote(m *Member, c Class) {
+	v := m.verdict(c)
+	v.Failing = true
+	m.Live.probeDue.CompareAndSwap(false, m.Live.Skipped(c) >= v.errorSkips)
 	m.Demoted = cmp.Or(m.Live.demotedAt, f.history.comparedAt)
 }

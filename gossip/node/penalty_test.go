@@ -100,12 +100,12 @@ func TestDemotion(t *testing.T) {
 		{"clients give up", 1, GaveUp, false, 0},
 	} {
 		f := newTestFarm(6)
-		for i, m := range f.Members {
-			result := Completed
-			if i < tc.bad {
-				result = tc.result
-			}
-			for range 20 {
+		for range 20 {
+			for i, m := range f.Members {
+				result := Completed
+				if i < tc.bad {
+					result = tc.result
+				}
 				m.Live.Start()
 				m.Live.RecordResult(at(0), result, tc.pinned)
 			}
@@ -129,6 +129,7 @@ func TestDemotionCoversOnlyTheFailingClass(t *testing.T) {
 		f := newTestFarm(4)
 		for range 5 {
 			f.rounds(3, tc[1], Completed, 100*time.Millisecond)
+			f.skip(minRequestsPerProbe, tc[0])
 			f.rounds(1, tc[0], Rejected, 0)
 		}
 		if !f.penalty(tc[0]).Down || f.penalty(tc[1]).Failing {
