@@ -43,7 +43,7 @@ var arrows = map[string]string{
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext",
+		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/hang",
 	"proxy/h1": "",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
@@ -74,6 +74,7 @@ var arrows = map[string]string{
 	"proxy/internal/tracecontext": "proxy/h1 proxy/internal/headers",
 
 	"proxy/internal/htpasswd": "gossip/node",
+	"proxy/internal/hang":     "",
 	"proxy/internal/memory":   "",
 	"proxy/internal/netset":   "",
 	"proxy/internal/rate":     "proxy/internal/memory proxy/internal/netset",

@@ -44,6 +44,9 @@ type Outcome struct {
 	Self   bool // the request went to the local origin
 	Hop    bool // the request came over a trusted hop
 	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
+	// Abandoned means that the client left after waiting far longer than usual, as others have. It
+	// is never set for a hop.
+	Abandoned bool
 	// Empty is the fallback used if the chain left no member: "forward", "self", "any", "down" (a
 	// member that only failed its health check), "503", or "none" ("any" without candidates).
 	Empty string
