@@ -9,6 +9,7 @@ import (
 // front that received it from the client, so the values of all nodes can be summed. They span
 // several beats, so a lost beat loses no data.
 type Traffic struct {
+	// Farm is empty for the requests that got a maintenance page. Blamed then names its route.
 	Farm     string
 	Over     time.Duration // length of the measurement period; positive
 	Requests uint32        // finished requests
@@ -21,6 +22,9 @@ type Traffic struct {
 	// Details of the last error, if any. They are untrusted.
 	Blamed string // the member that was tried, or ""; at most MaxBlamed bytes are announced
 	Reason string // its status, or a word for the front's own error; at most MaxReason bytes
+
+	// Abandoned counts the requests whose clients left because the farm hangs. They are not Errors.
+	Abandoned uint32
 }
 
 // Limits of a [Traffic].
@@ -53,6 +57,7 @@ func waitBucketStart(bucket int) time.Duration {
 type TrafficSum struct {
 	Requests, Errors float64
 	Waits            [WaitBuckets]float64
+	Abandoned        float64
 }
 
 // Add adds one front's traffic to the sum.
@@ -63,6 +68,7 @@ func (s *TrafficSum) Add(t *Traffic) {
 	each := 1 / t.Over.Seconds()
 	s.Requests += each * float64(t.Requests)
 	s.Errors += each * float64(t.Errors)
+	s.Abandoned += each * float64(t.Abandoned)
 	for i, n := range &t.Waits {
 		s.Waits[i] += each * float64(n)
 	}

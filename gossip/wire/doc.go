@@ -136,7 +136,7 @@
 // need more than 64 parts are omitted. Agents that support it set bit 4 at offset 43 of the node
 // block. A count is an unsigned varint, as in package encoding/binary, below 2^32.
 //
-//	   farm, string of 1 to 32 bytes
+//	   farm, string of at most 32 bytes
 //	   length of the measurement period in ms, count, at least 1
 //	   requests, count
 //	   errors among them, count
@@ -144,6 +144,10 @@
 //	   its status, or a word for the cause, string of at most 32 bytes
 //	8  bitmap of the non-empty buckets of [backhand/gossip/node.WaitBucket], bit 0 for the first
 //	   for each of those: requests whose time to the response headers fell into it, count
+//	   abandoned requests, count; omitted if 0
+//
+// A record with an empty farm counts maintenance pages, and has their route in place of the member.
+// Releases up to 1.3 skip that record and the count of abandoned requests.
 //
 // Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
 // It is omitted from a part that a single farm fills.

@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"encoding/hex"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,16 @@ func TestTrafficEncoding(t *testing.T) {
 	const want = "05001d" + "03776562" + "904e" + "ac02" + "02" + "0477777733" + "03353030" + "8000000000000002" + "ab02" + "01"
 	if got := hex.EncodeToString(encodeTraffic(nil, new(someTraffic("web")))); got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestAbandonedRequestsAndMaintenancePages(t *testing.T) {
+	n := largestNode()
+	n.Traffic = []node.Traffic{someTraffic("web"), someTraffic("")}
+	n.Traffic[0].Abandoned = 200
+	got := parseAllWithKeys(t, mustSeal(t, n, nil), nil).Traffic
+	if len(got) != 2 || !slices.Contains(got, n.Traffic[0]) || !slices.Contains(got, n.Traffic[1]) {
+		t.Errorf("got %+v, want %+v", got, n.Traffic)
 	}
 }
 
