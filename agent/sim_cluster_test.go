@@ -286,7 +286,7 @@ func (h *simHost) loadConfig() (*config.Config, error) {
 		SockAddr:  sockaddr.MustIPv4Addr(h.addr.String() + "/24"),
 		Interface: net.Interface{Index: 2, Name: "eth0", Flags: net.FlagUp | net.FlagMulticast},
 	}}
-	cfg, err := config.Parse(h.configFile(), text, env, candidacy.Builtin())
+	cfg, err := config.Parse(h.configFile(), text, env, candidacy.Builtin(), config.Lenient())
 	if err == nil {
 		cfg.Node.StateDir = h.machine().stateDir // may be too long for a real socket
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,17 +22,18 @@ import (
 type release string
 
 const (
-	goodRelease    release = "good"
-	deadRelease    release = "dead"       // the web server responds with 502
-	hangingRelease release = "hanging"    // the web server gives up after a minute
-	overloaded     release = "overloaded" // requests wait for a worker
-	brokenAPI      release = "broken-api" // only /api/ fails
-	missingAssets  release = "new-assets" // /assets/ is not found, which is no fault
-	installing     release = "installing" // like deadRelease, during a deployment
+	goodRelease     release = "good"
+	deadRelease     release = "dead"       // the web server responds with 502
+	hangingRelease  release = "hanging"    // the web server gives up after a minute
+	overloaded      release = "overloaded" // requests wait for a worker
+	brokenAPI       release = "broken-api" // only /api/ fails
+	missingAssets   release = "new-assets" // /assets/ is not found, which is no fault
+	stallingRelease release = "stalling"   // pages hang after their first part
+	installing      release = "installing" // like deadRelease, during a deployment
 )
 
 // simApp is a web server with an application. It responds with the name of its host. The query
-// parameter wait sets the response time, and fail=true causes an error.
+// parameter wait sets the response time, status sets the status, and fail=true causes an error.
 type simApp struct {
 	host *simHost
 	addr string
@@ -84,6 +86,11 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(min(wait, time.Second))
 	}
 	switch release := a.current(); {
+	case strings.HasPrefix(r.URL.Path, "/static/"): // needs no application
+	case release == stallingRelease:
+		fmt.Fprint(w, "<html>")
+		_ = http.NewResponseController(w).Flush()
+		component.Sleep(r.Context(), time.Minute)
 	case release == hangingRelease:
 		component.Sleep(r.Context(), time.Minute)
 		w.WriteHeader(http.StatusGatewayTimeout)
@@ -95,6 +102,9 @@ func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusInternalServerError)
 	case release == missingAssets && strings.HasPrefix(r.URL.Path, "/assets/"):
 		w.WriteHeader(http.StatusNotFound)
+	case r.URL.Query().Has("status"):
+		code, _ := strconv.Atoi(r.URL.Query().Get("status"))
+		w.WriteHeader(code)
 	}
 	fmt.Fprint(w, a.host.name)
 }
@@ -115,6 +125,7 @@ type simSite struct {
 	fronts, members []*simHost
 	visitor         *simClient
 	failures        atomic.Int64 // of the requests of startTraffic
+	crowdClients    byte         // started by startCrowd
 	beforeInstall   func(*simHost, release)
 }
 

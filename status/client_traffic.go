@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"math"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,11 +23,26 @@ const (
 	reasonAborted    = "broken"
 )
 
+// isMaintenance reports whether a route with answer = 503 has responded.
+func (o *Observation) isMaintenance() bool {
+	return o.Status == http.StatusServiceUnavailable && o.Reason == "answer"
+}
+
+// isDenied reports whether the request was rejected by an access rule that may depend on a file.
+func (o *Observation) isDenied() bool {
+	switch o.Reason {
+	case "allow", "deny", "users", "users_wrong", "client_cert":
+		return true
+	}
+	return false
+}
+
 // clientCounters counts this agent's client requests on one route. A success costs one atomic add.
 type clientCounters struct {
 	waitBuckets     [node.WaitBuckets]atomic.Uint64
 	untimedRequests atomic.Uint64 // requests that are in no bucket
 	errors          atomic.Uint64
+	abandoned       atomic.Uint64
 	lastError       atomic.Pointer[errorSource]
 }
 
@@ -46,6 +62,9 @@ func (c *clientCounters) observe(o *Observation) {
 		c.untimedRequests.Add(1)
 	}
 	if o.Status < 500 && o.Reason != reasonAborted {
+		if o.Abandoned {
+			c.abandoned.Add(1)
+		}
 		return
 	}
 	member, reason := o.Member, o.Reason
@@ -55,6 +74,9 @@ func (c *clientCounters) observe(o *Observation) {
 			reason = "hold"
 		}
 	}
+	if o.Farm == "" {
+		member = o.Route // see node.Traffic.Farm
+	}
 	if last := c.lastError.Load(); last == nil || *last != (errorSource{member, reason, o.Status}) {
 		c.lastError.Store(&errorSource{strings.Clone(member), strings.Clone(reason), o.Status})
 	}
@@ -63,12 +85,12 @@ func (c *clientCounters) observe(o *Observation) {
 
 // clientTotals is a snapshot of clientCounters.
 type clientTotals struct {
-	waitBuckets      [node.WaitBuckets]uint64
-	requests, errors uint64
+	waitBuckets                 [node.WaitBuckets]uint64
+	requests, errors, abandoned uint64
 }
 
 func (c *clientCounters) totals() clientTotals {
-	t := clientTotals{errors: c.errors.Load(), requests: c.untimedRequests.Load()}
+	t := clientTotals{errors: c.errors.Load(), abandoned: c.abandoned.Load(), requests: c.untimedRequests.Load()}
 	for i := range c.waitBuckets {
 		t.waitBuckets[i] = c.waitBuckets[i].Load()
 		t.requests += t.waitBuckets[i]
@@ -101,7 +123,7 @@ func (m *clientSamples) recordAndGetBaseline(sample clientSample) clientSample {
 
 // Traffic summarizes this agent's client requests per farm, for its beat. It covers the last ten
 // seconds, or the time since the previous call if that is longer. Idle farms are omitted. The
-// result is sorted by errors and then by requests, highest first.
+// result is sorted by errors, abandoned requests and all requests, highest first.
 func (m *Metrics) Traffic(now time.Time) []node.Traffic { return m.RouteTraffic("", now) }
 
 // RouteTraffic is like Traffic, but counts only the requests of the named route unless that is "".
@@ -118,7 +140,7 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 	farmIndex := map[string]int{}
 	for key, r := range routes {
 		current, previous := sample.routes[r], baseline.routes[r]
-		if current.requests == previous.requests || route != "" && key.route != route {
+		if current.requests == previous.requests || route != "" && (key.route != route || key.farm == "") {
 			continue
 		}
 		if _, ok := farmIndex[key.farm]; !ok {
@@ -128,7 +150,8 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 		addTraffic(&all[farmIndex[key.farm]], &current, &previous, r.clients.lastError.Load())
 	}
 	slices.SortFunc(all, func(a, b node.Traffic) int {
-		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Requests, a.Requests), strings.Compare(a.Farm, b.Farm))
+		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Abandoned, a.Abandoned),
+			cmp.Compare(b.Requests, a.Requests), strings.Compare(a.Farm, b.Farm))
 	})
 	return all
 }
@@ -142,6 +165,7 @@ func addTraffic(t *node.Traffic, current, previous *clientTotals, last *errorSou
 	}
 	add(&t.Requests, current.requests-previous.requests)
 	add(&t.Errors, errors)
+	add(&t.Abandoned, current.abandoned-previous.abandoned)
 	for i := range t.Waits {
 		add(&t.Waits[i], current.waitBuckets[i]-previous.waitBuckets[i])
 	}

@@ -24,9 +24,12 @@ type clusterStatus struct {
 	farms            []*farmStatus  // sorted by name; at most maxFarms
 	nodesWithoutFarm []*memberStatus
 
-	requestRate, errorRate float64   // per second, across all farms
+	requestRate, errorRate float64   // per second, across all farms; requests include maintenance pages
+	abandonedRate          float64   // likewise
 	activeFronts           int       // load balancers with recent requests
 	uncountedNodes         nodeGroup // nodes too old to report their traffic
+
+	maintenance farmStatus // only the traffic; its errorsByMember has the names of routes
 }
 
 // farmStatus is the state of one farm in a clusterStatus.
@@ -75,7 +78,9 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	for _, f := range cs.farms {
 		cs.requestRate += f.traffic.Requests
 		cs.errorRate += f.traffic.Errors
+		cs.abandonedRate += f.traffic.Abandoned
 	}
+	cs.requestRate += cs.maintenance.traffic.Requests
 	return cs
 }
 
@@ -88,6 +93,11 @@ func (cs *clusterStatus) computeUtilization() *clusterStatus {
 		f.computeUtilization()
 	}
 	return cs
+}
+
+// hasFailedRequests reports whether any client has recently gone without a proper response.
+func (cs *clusterStatus) hasFailedRequests() bool {
+	return cs.errorRate > 0 || cs.abandonedRate > 0
 }
 
 type farmSet map[string]*farmStatus
@@ -111,10 +121,16 @@ func (set farmSet) getOrAdd(s *node.Snapshot, name string) *farmStatus {
 // addTraffic sums the client traffic reported by all live fronts.
 func (cs *clusterStatus) addTraffic(farms farmSet) {
 	s := cs.snapshot
+	farmNamed := func(name string) *farmStatus {
+		if name == "" {
+			return &cs.maintenance
+		}
+		return farms.getOrAdd(s, name)
+	}
 	if o := s.Others; o != nil {
 		cs.activeFronts, cs.uncountedNodes.count = o.Counted, o.Uncounted
 		for name, sum := range o.Traffic {
-			farms.getOrAdd(s, name).traffic = *sum
+			farmNamed(name).traffic = *sum
 		}
 	}
 	for _, n := range s.Nodes {
@@ -129,7 +145,7 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 			cs.activeFronts++
 		}
 		for i := range n.Traffic {
-			farms.getOrAdd(s, n.Traffic[i].Farm).addTraffic(&n.Traffic[i], self)
+			farmNamed(n.Traffic[i].Farm).addTraffic(&n.Traffic[i], self)
 		}
 	}
 }
@@ -196,6 +212,29 @@ func (f *farmStatus) computeUtilization() {
 	}
 	// Extrapolate: the listed members are a fair sample of a large farm.
 	f.spareMembers = new(spare * f.availableMembers / len(sizes))
+}
+
+// mayHoldLongPolls reports whether the farm's utilization may be due to long polls that are too few
+// to be recognized: no capacity is known to be configured, and many requests are quick, but would
+// fill less than half of it.
+func (f *farmStatus) mayHoldLongPolls() bool {
+	const maxQuickWait = 2 * time.Second
+	capacity, quickLoad := 0.0, 0.0
+	for _, m := range f.members {
+		if !m.canServe() {
+			continue
+		}
+		if s := m.member.Service; s == nil || m.member.Answers() && !s.Learned {
+			return false
+		}
+		capacity += m.capacity()
+	}
+	for percent := 0.5; percent < 100; percent++ {
+		if wait := f.traffic.Wait(percent / 100); wait < maxQuickWait {
+			quickLoad += wait.Seconds() * f.traffic.Requests / 100
+		}
+	}
+	return quickLoad < capacity/2 && f.traffic.Wait(0.25) < maxQuickWait
 }
 
 func filterByCondition(members []*memberStatus, c Condition) (out []*memberStatus) {

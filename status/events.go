@@ -14,7 +14,8 @@ type Event struct {
 	Until  time.Time `json:"until,omitzero"` // zero while ongoing; At if instantaneous
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
-	// State is a [State], "failing", "errors", or an action such as "drain" or "reload".
+	// State is a [State], "failing", "errors", "hanging", "denied", "maintenance", or an action
+	// such as "drain" or "reload".
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
@@ -141,7 +142,17 @@ const (
 	eventResumeWindow = 10 * time.Second
 	// eventStateErrors is the State of an event in which a farm's clients got errors.
 	eventStateErrors = "errors"
+	// eventStateHanging is the State of an event in which a farm's clients got no response.
+	eventStateHanging = "hanging"
 )
+
+// causeEventStates has the Event.State of the causes that are not the state of a member.
+var causeEventStates = map[causeKind]string{
+	causeFailedRequests: eventStateErrors,
+	causeClosedFarm:     "denied",
+	causeHangingFarm:    eventStateHanging,
+	causeMaintenance:    "maintenance",
+}
 
 // incident tracks an event of one or more members. It ends when the last leaves the condition.
 type incident struct {
@@ -230,36 +241,40 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	}
 }
 
-// recordOutages keeps an event open for each farm while its clients get errors. Errors that stop
-// and return are a new event. A short dip below the critical ratio is not, so that a ratio near the
-// threshold does not create an event every other second.
+// recordOutages keeps an event open for each farm while its clients fail, and during maintenance.
+// Errors that stop and return are a new event. A short dip below the critical ratio is not, so that
+// a ratio near the threshold does not create an event every other second.
 func (h *History) recordOutages(now time.Time) {
-	levels := map[string]Level{}
+	isOutage := map[causeKey]bool{} // false during a dip
 	for _, c := range h.causes {
-		if c.kind != causeFailedRequests || !c.Until.IsZero() {
+		state := causeEventStates[c.kind]
+		if state == "" || !c.Until.IsZero() {
 			continue
 		}
-		levels[c.subject] = c.Level
-		if c.Level == LevelErrors && h.outages[c.subject] == nil {
-			e := Event{At: now, Farm: c.Farm, State: eventStateErrors, Why: c.subjectText() + ": " + c.What}
-			h.outages[c.subject] = h.events.begin(e, now)
+		isOutage[c.causeKey] = c.Level == LevelErrors || c.kind == causeMaintenance
+		if isOutage[c.causeKey] && h.outages[c.causeKey] == nil {
+			e := Event{At: now, Farm: c.Farm, State: state, Why: c.What}
+			if len(c.Members) > 0 || c.kind == causeFailedRequests {
+				e.Why = c.subjectText() + ": " + c.What
+			}
+			h.outages[c.causeKey] = h.events.begin(e, now)
 		}
 	}
-	for farm, e := range h.outages {
-		if levels[farm] == LevelErrors {
+	for key, e := range h.outages {
+		if isOutage[key] {
 			h.events.setEnd(e, time.Time{})
 			continue
 		}
 		h.events.setEnd(e, cmp.Or(e.Until, now))
-		if levels[farm] == LevelWell || now.Sub(e.Until) >= eventReopenWindow {
-			delete(h.outages, farm)
+		if _, isDip := isOutage[key]; !isDip || now.Sub(e.Until) >= eventReopenWindow {
+			delete(h.outages, key)
 		}
 	}
 }
 
 // isUnplanned reports whether the event is a failure rather than an operator action.
 func (e Event) isUnplanned() bool {
-	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors}, State(e.State))
+	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors, eventStateHanging, "denied"}, State(e.State))
 }
 
 // durationText returns text such as "for 34 s" or "2 min so far", or "" for an instantaneous event.

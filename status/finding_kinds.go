@@ -93,9 +93,10 @@ var findingKinds = []findingKind{
 		fix: "Check the application on that member.",
 	},
 	{
-		name:    "deployment",
-		meaning: "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
-		fix:     "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
+		name:     "deployment",
+		headline: "reports a failed or stuck deployment",
+		meaning:  "`backhand deploy` failed on a host, or `deploy` or `drain --wait` is stuck.",
+		fix:      "See [failed hosts](deploying.md#when-a-host-fails) and [waits](deploying.md#when-deploy-waits).",
 	},
 	{
 		name:    "error_page",

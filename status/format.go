@@ -195,6 +195,14 @@ func (r Row) rateCell(perSecond float64) string {
 	return formatRate(perSecond)
 }
 
+// requestRateCell shows the requests that a member serves, or that a load balancer forwards.
+func (r Row) requestRateCell() string {
+	if r.Farm == "" && r.Host != nil && r.Condition != Lost && r.State != Left {
+		return formatRate(r.Host.Dispatched)
+	}
+	return r.rateCell(r.Rate)
+}
+
 // requestsCell shows the requests that this agent sent to the member and their share of the farm's.
 func (r Row) requestsCell() string {
 	if r.Farm == "" {
@@ -246,7 +254,7 @@ func (v View) clusterSummary() string {
 	var text strings.Builder
 	text.WriteString(pluralize(v.Nodes, "node"))
 	if v.Physicals > 0 {
-		text.WriteString(", " + pluralize(v.Physicals, "physical"))
+		text.WriteString(", " + pluralize(v.Physicals, "static server"))
 	}
 	for i, c := range v.States {
 		if i == 0 {
@@ -265,9 +273,6 @@ func pluralize(n int, word string) string {
 	}
 	return formatCount(uint64(n)) + " " + word + "s"
 }
-
-// formatHighWater formats the load that counts as full, which is a power of two.
-func formatHighWater(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
 
 // sanitize reduces untrusted text to one line of printable characters.
 func sanitize(s string) string { return node.Printable(s) }

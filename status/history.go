@@ -40,9 +40,10 @@ type History struct {
 	farmPoints    map[string][]historyPoint
 	members       map[memberKey]*memberHistory
 	routes        map[string]*routeHistory
+	denied        map[string]*counterRate // by farm; see Observation.isDenied
 
 	causes      []trackedCause
-	outages     map[string]*Event // open error events by farm
+	outages     map[causeKey]*Event // open events of causes
 	level       Level
 	levelSince  time.Time
 	lastErrorAt time.Time
@@ -164,7 +165,8 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	defer h.mu.Unlock()
 	if h.firstSampleAt.IsZero() {
 		h.firstSampleAt, h.lastSampleAt = now, now.Add(-sampleInterval)
-		h.members, h.outages = map[memberKey]*memberHistory{}, map[string]*Event{}
+		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*Event{}
+		h.denied = map[string]*counterRate{}
 	}
 	elapsed := now.Sub(h.lastSampleAt)
 	if s.Clock(now).Before(now) || elapsed < sampleInterval/2 {
@@ -178,11 +180,15 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	cs.computeUtilization()
 	h.recordConditions(cs)
 	h.recordRoutes(info.Routes, elapsed.Seconds())
+	for farm, total := range h.requestMetrics.deniedByFarm() {
+		h.denied[farm] = cmp.Or(h.denied[farm], new(counterRate))
+		h.denied[farm].record(total, elapsed.Seconds())
+	}
 	h.causes = cs.causes()
 	if level := cs.verdict(h.causes).Level; level != h.level || h.levelSince.IsZero() {
 		h.level, h.levelSince = level, now
 	}
-	if cs.errorRate > 0 {
+	if cs.hasFailedRequests() {
 		h.lastErrorAt = now
 	}
 	h.recordOutages(now)

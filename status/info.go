@@ -45,7 +45,8 @@ type Info struct {
 	Listeners []Listener // names must be unique
 	Mirrors   []Mirror   // URLs must be unique
 
-	Certificates []Certificate
+	Certificates    []Certificate
+	SharedAddresses []SharedAddress
 
 	// History is the result of [Metrics.History]. It may be nil.
 	History *History

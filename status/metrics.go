@@ -33,6 +33,8 @@ type Observation struct {
 	Hop      bool          // forwarded by another agent, which counts it as client traffic
 	Wait     time.Duration // from request headers to response headers; 0 without a response
 	Took     time.Duration // from request headers to the last byte of the response
+
+	Abandoned bool // the client left because the farm hangs
 }
 
 // Totals are request counts since the agent started.

@@ -13,7 +13,7 @@ type alertingMetrics struct {
 
 	verdictLevel, fronts, uncountedNodes, certStart, certExpiry, certFailing         *prometheus.Desc
 	requests, errors, p50, p99, members, availableMembers, utilization, spareMembers *prometheus.Desc
-	outOfServiceSince, memberFailing                                                 *prometheus.Desc
+	abandoned, outOfServiceSince, memberFailing                                      *prometheus.Desc
 }
 
 func newAlertingMetrics() *alertingMetrics {
@@ -40,6 +40,8 @@ func newAlertingMetrics() *alertingMetrics {
 		"Client requests per second to the farm"+ofAll, "farm")
 	u.errors = d("backhand_farm_errors_per_second",
 		"5xx or aborted responses per second"+ofAll, "farm")
+	u.abandoned = d("backhand_farm_abandoned_per_second",
+		"Requests per second whose clients left after waiting far longer than usual"+ofAll, "farm")
 	u.p50 = d("backhand_farm_wait_p50_seconds",
 		"Median time to the response headers"+ofAll, "farm")
 	u.p99 = d("backhand_farm_wait_p99_seconds",
@@ -72,6 +74,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	u.collectCertificates(e, cs.info.Certificates)
 	for _, f := range cs.farms {
 		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
+		e.gauge(u.abandoned, f.traffic.Abandoned, sanitize(f.name))
 	}
 	emitted := 0
 	for i := range cs.members {

@@ -54,6 +54,7 @@ type routeMetrics struct {
 	name              string // value of the route label
 	total             atomic.Uint64
 	emptyChain        atomic.Uint64
+	denied            atomic.Uint64         // see Observation.isDenied
 	byStatusClass     [6]prometheus.Counter // indexed by statusClass
 	attempts          prometheus.Counter
 	refusals          prometheus.Counter
@@ -173,7 +174,7 @@ func (s *requestMetrics) observe(o Observation) {
 	r := s.metricsForRoute(o.Route, o.Farm)
 	r.total.Add(1)
 	r.byStatusClass[statusClass(o.Status)].Inc()
-	if !o.Hop && o.Farm != "" {
+	if !o.Hop && (o.Farm != "" || o.isMaintenance()) {
 		r.clients.observe(&o)
 	}
 	if o.Attempts > 0 {
@@ -200,6 +201,9 @@ func (s *requestMetrics) observe(o Observation) {
 	}
 	if o.Reason != "" {
 		s.reasonCounter(o.Reason).Inc()
+		if o.isDenied() {
+			r.denied.Add(1)
+		}
 	}
 	for _, word := range o.Cookies {
 		s.cookieCounter(word).Inc()
@@ -305,6 +309,17 @@ func (s *requestMetrics) boundedCounter(c *counterMap, word string, child func(l
 // routesNamed returns a route's metrics, one for each farm in which its requests have ended.
 func (s *requestMetrics) routesNamed(route string) []*routeMetrics {
 	return (*s.routesByName.Load())[routeLabel(route)]
+}
+
+// deniedByFarm returns the total number of denied requests for each farm that has had any.
+func (s *requestMetrics) deniedByFarm() map[string]uint64 {
+	totals := map[string]uint64{}
+	for key, r := range *s.routes.Load() {
+		if n := r.denied.Load(); n > 0 {
+			totals[key.farm] += n
+		}
+	}
+	return totals
 }
 
 func sumTotals(routes iter.Seq[*routeMetrics]) (t Totals) {

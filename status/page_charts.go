@@ -145,7 +145,7 @@ type funnelStage struct {
 	Width           int // 0 to 8
 }
 
-// chainFunnel returns the farm's candidates and then a stage per step, empty if the route is idle.
+// chainFunnel returns the farm's candidates and then a stage per step.
 func (r RouteView) chainFunnel() []funnelStage {
 	if r.Farm == "" { // the agent itself responds
 		return []funnelStage{{Step: strings.Join(r.Chain, ", ")}}
@@ -158,7 +158,7 @@ func (r RouteView) chainFunnel() []funnelStage {
 		if i < len(r.Left) {
 			out = append(out, funnelStage{step, strconv.Itoa(r.Left[i]) + " left", width(r.Left[i])})
 		} else {
-			out = append(out, funnelStage{Step: step})
+			out = append(out, funnelStage{step, "idle", width(r.Candidates)})
 		}
 	}
 	return out

@@ -256,7 +256,7 @@ func (r Row) slotsCell() string {
 func (r Row) agentCell() string {
 	switch {
 	case r.Physical:
-		return "none (physical)"
+		return "none (static server)"
 	case r.Untrusted:
 		return "none (mod_heartbeat, untrusted)"
 	case r.Direct:

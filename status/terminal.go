@@ -45,7 +45,7 @@ func (v *View) memberColumns() []memberColumn {
 		text("KEY", detailColumn, "the cluster key that it encrypts with", key),
 		text("ADDRESS", optionalColumn, "", func(r Row) string { return orMissing(r.Address) }),
 		number("BUSY", 7, helpBusy, Row.utilizationCell),
-		number("REQ/S", 5, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Rate) }),
+		number("REQ/S", 5, v.trafficHelp(), Row.requestRateCell),
 		number("ERR/S", 4, v.trafficHelp(), func(r Row) string { return r.rateCell(r.Errors) }),
 		number("IN FLIGHT", 1, v.trafficHelp(), Row.inFlightCell),
 		number("P50", 2, v.latencyHelp(), func(r Row) string { return formatLatency(r.P50) }),
@@ -78,6 +78,9 @@ func (v View) WriteTable(w io.Writer, width int) error {
 	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, v.clusterSummary())
 	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, formatSeconds(v.Agent.Uptime),
 		formatCount(v.Requests), formatCount(v.Beats.Sent), formatCount(v.Beats.Received), v.Beats.rejectedText())
+	for _, a := range v.SharedAddresses {
+		line("shared address: %s", a.holderText())
+	}
 	if v.Bans > 0 {
 		line("bans: %d; see backhand ban --list", v.Bans)
 	}
@@ -221,13 +224,13 @@ func orMissing(s string) string {
 	return s
 }
 
-// nameCell returns the name with a tag such as "(self)" or "(physical)".
+// nameCell returns the name with a tag such as "(self)" or "(static)".
 func (r Row) nameCell() string {
 	switch {
 	case r.Self:
 		return r.Name + " (self)"
 	case r.Physical:
-		return r.Name + " (physical)"
+		return r.Name + " (static)"
 	case r.Untrusted:
 		return r.Name + " (untrusted)"
 	case r.Direct:
@@ -270,6 +273,9 @@ func (v *View) writeVerdict(b *bufio.Writer, width int) {
 	errors := formatRate(v.Errors) + " errors/s"
 	if !v.ErrorFree.IsZero() {
 		errors = "no errors " + formatSince(v.ErrorFree, v.Now)
+	}
+	if v.Abandoned > 0 {
+		errors += ", " + formatRate(v.Abandoned) + " abandoned/s"
 	}
 	requests := formatRate(v.Rate) + " requests/s at " + pluralize(v.Fronts, "load balancer")
 	if v.Fronts == 0 { // it counts only load balancers that have traffic
@@ -315,6 +321,9 @@ func (v View) WriteWatch(w io.Writer, width, height int) error {
 	b := bufio.NewWriter(&all)
 	v.writeVerdict(b, width)
 	writeWrapped(b, sanitize(fmt.Sprintf("%s as seen by %s: %s (%s)", v.Cluster, v.Agent.Name, v.clusterSummary(), formatTimeOfDay(v.Now, v.Now))), width)
+	for _, a := range v.SharedAddresses {
+		writeWrapped(b, sanitize("shared address: "+a.holderText()), width)
+	}
 	for _, f := range v.Findings {
 		writeFinding(b, "finding", f, "", width)
 	}
@@ -363,7 +372,7 @@ func (v *View) timelineTable(width int) textTable {
 			return c
 		}, r.Beats[max(0, len(r.Beats)-seconds):])
 		g.addRow(name, orMissing(r.Farm), r.stateLabel(), strip, r.utilizationCell(),
-			formatRate(r.Rate), formatRate(r.Errors), formatLatency(r.P99), r.Why)
+			r.requestRateCell(), r.rateCell(r.Errors), formatLatency(r.P99), r.Why)
 	}
 	return g
 }

@@ -43,14 +43,16 @@ type Cause struct {
 
 // Thresholds and limits for causes.
 const (
-	criticalErrorRatio = 0.01 // of a farm's requests
-	warningErrorRatio  = 0.001
-	warningUtilization = 0.85
-	slowP99Factor      = 3   // times the baseline p99
-	minSlowP99Seconds  = 0.1 // users do not notice less
-	lowTrafficRatio    = 1.0 / 3
-	minSignificantRate = 5 // requests per second; below this, percentiles and dips are noise
-	maxSnapshotAge     = 3 * time.Second
+	criticalErrorRatio  = 0.01 // of a farm's requests
+	warningErrorRatio   = 0.001
+	warningUtilization  = 0.85
+	minMaintenanceRatio = 0.25 // of all requests
+	slowP99Factor       = 3    // times the baseline p99
+	minSlowP99Seconds   = 0.1  // users do not notice less
+	lowTrafficRatio     = 1.0 / 3
+	minSignificantRate  = 5    // requests per second; below this, percentiles and dips are noise
+	idleRequestRate     = 0.05 // announced rates approach 0 gradually
+	maxSnapshotAge      = 3 * time.Second
 
 	causeHoldDuration = 30 * time.Second // how long a resolved cause stays visible
 	maxCauses         = 32
@@ -66,6 +68,8 @@ const (
 	causeNoMemberAvailable
 	causeFailedRequests
 	causeHangingFarm
+	causeClosedFarm
+	causeMaintenance
 	causeSevereFinding
 	causeFrontsUnavailable
 	causeLowTraffic
@@ -171,13 +175,42 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		}
 	}
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
-		all = append(all, cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "load balancers"))
+		c := cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "load balancers")
+		if cs.hasLostAllClients(lost) {
+			c.Level, c.Text = LevelErrors, "No load balancer is available"
+		}
+		all = append(all, c)
+	}
+	// A route that turns away a few clients, such as crawlers, is not maintenance.
+	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
+		routes := truncate(sanitize(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
+		add(causeKey{kind: causeMaintenance}, "Clients get a maintenance page",
+			"a route answers with 503"+strings.TrimRight(" "+parenthesize(routes), " "), time.Time{})
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
 		add(causeKey{kind: causeLowTraffic}, "Traffic is unusually low",
 			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s", time.Time{})
 	}
 	return all
+}
+
+// hasLostAllClients reports whether the lost load balancers were the only ones and had clients. The
+// members' agents must confirm that no requests arrive, because perhaps only beats are lost.
+func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
+	hadClients := slices.ContainsFunc(lost, func(m *memberStatus) bool { return len(m.member.Node.Traffic) > 0 })
+	if !hadClients || len(lost) < len(cs.nodesWithoutFarm) || cs.activeFronts > 0 || len(cs.info.Routes) > 0 {
+		return false
+	}
+	confirmed := false
+	for _, m := range cs.members {
+		if m.farmStatus != nil && m.canServe() && m.member.Answers() {
+			if m.announcedLoad().requestRate > idleRequestRate {
+				return false
+			}
+			confirmed = true
+		}
+	}
+	return confirmed
 }
 
 func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
@@ -205,12 +238,18 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		}
 		all = append(all, warning(causeFailingMembers, text, "", failing[0].describeFailure()).withMembers(failing))
 	}
-	if cs.isHanging(f) {
-		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "", "all slots are in use").
+	if cs.isClosed(f) {
+		c := warning(causeClosedFarm, "Most requests to "+name+" are denied", "Requests to "+name+" were recently denied",
+			"an access rule on "+sanitize(cs.info.Name)+" cannot use its file")
+		c.Level = LevelErrors
+		all = append(all, c)
+	}
+	if detail := cs.describeHang(f); detail != "" {
+		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail).
 			withMembers(filterByCondition(f.members, Full))
 		c.Level = LevelErrors
 		all = append(all, c)
-	} else if f.utilization != nil && *f.utilization > warningUtilization {
+	} else if f.utilization != nil && *f.utilization > warningUtilization && !f.mayHoldLongPolls() {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
 			formatPercent(*f.utilization)+" busy"))
 	}
@@ -223,11 +262,25 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	return all
 }
 
-// isHanging reports whether a normally busy farm is full and completes no requests. No errors
-// reveal this until requests time out.
-func (cs *clusterStatus) isHanging(f *farmStatus) bool {
-	return f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
-		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate
+// describeHang returns the evidence that a farm hangs, or "". No errors reveal a hang until requests
+// time out.
+func (cs *clusterStatus) describeHang(f *farmStatus) string {
+	switch {
+	case f.traffic.Abandoned > criticalErrorRatio*f.traffic.Requests:
+		return "clients give up waiting for a response"
+	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
+		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate:
+		return "all slots are in use"
+	}
+	return ""
+}
+
+// isClosed reports whether this agent denies most requests to a farm while an access rule has
+// failed closed. Denials alone are no outage, because scanners can cause any number of them.
+func (cs *clusterStatus) isClosed(f *farmStatus) bool {
+	denied := cs.history.denied[f.name]
+	return denied != nil && f.localRequestRate > 0 && denied.mean() > f.localRequestRate/2 &&
+		slices.ContainsFunc(cs.info.Findings, func(f Finding) bool { return f.Kind == "closed" || f.Kind == "users" })
 }
 
 // withErrorSources names the members behind a farm's errors: the failing ones, or else those that
@@ -270,8 +323,17 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	c.What = cmp.Or(cs.describeProblems(lost), "the farm has no members")
 	if to := f.fallbackTarget(); to != "" {
 		c.Level, c.Text = LevelLook, "Requests to "+name+" go to "+to
+	} else if cs.servesWithoutMembers(f) {
+		c.Level, c.Text = LevelLook, "Requests to "+name+" succeed, but no member is in service"
 	}
 	return []trackedCause{c.withMembers(lost)}
+}
+
+// servesWithoutMembers reports whether requests have succeeded since the farm lost its last member,
+// as they do if only a health check is wrong.
+func (cs *clusterStatus) servesWithoutMembers(f *farmStatus) bool {
+	return f.localRequestRate > 0 && f.traffic.Errors+f.traffic.Abandoned == 0 && len(f.members) > 0 &&
+		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return cs.now.Sub(m.conditionSince) < 3*rateWindow/2 })
 }
 
 // fallbackTarget returns where the farm's requests go while it has no available member, or "".

@@ -84,6 +84,32 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
+	s := newStage(1).play(5)
+	s.down("www1", "the health check timed out")
+	if got := verdictSummary(s.play(20).view()); !strings.HasPrefix(got, "1 Requests to web succeed") {
+		t.Errorf("while requests succeed: %s", got)
+	}
+	s.node("lb").Traffic = nil
+	if got := verdictSummary(s.play(1).view()); !strings.HasPrefix(got, "2 No member") {
+		t.Errorf("without requests: %s", got)
+	}
+}
+
+func TestLearnedCapacityWarnsOnlyAboutWork(t *testing.T) {
+	for wait, want := range map[time.Duration]Level{
+		time.Millisecond: LevelWell, 200 * time.Millisecond: LevelLook, 5 * time.Second: LevelLook,
+	} {
+		s := newStage(1)
+		s.work("www1", 72, 0)
+		s.node("www1").Services[0].Learned = true
+		s.clients("lb", "web", 20, 0, wait)
+		if v := s.play(12).view(); v.Verdict.Level != want {
+			t.Errorf("responses take %v: %s", wait, verdictSummary(v))
+		}
+	}
+}
+
 func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	s := newStage(3).play(5)
 	s.clients("lb", "web", 60, 30, time.Millisecond)

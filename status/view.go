@@ -52,6 +52,10 @@ type View struct {
 	AllFarms      []FarmFigures `json:"all_farms"` // sorted by name
 	Outlook       []Finding     `json:"outlook"`   // risks that are not yet problems
 	Events        []Event       `json:"events"`    // newest first
+	// Abandoned is the rate of requests whose clients left because a farm hangs. They are not Errors.
+	Abandoned float64 `json:"abandoned_per_second,omitempty"`
+
+	SharedAddresses []SharedAddress `json:"shared_addresses,omitempty"`
 }
 
 // Agent describes the agent that serves the page.
@@ -129,7 +133,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		}
 		v.Routes = append(v.Routes, rv)
 	}
-	v.Bans = info.Bans
+	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
 	withClusterStatus(s, &info, now, func(cs *clusterStatus) {
 		v.States, v.Physicals = countStates(cs.allMembers, s.Others), cs.allMembers.countPhysicals()
 		cs.fillView(&v)

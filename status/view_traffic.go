@@ -49,7 +49,7 @@ func (cs *clusterStatus) fillView(v *View) {
 	v.Rate, v.Errors, v.Fronts = cs.requestRate, cs.errorRate, cs.activeFronts
 	v.Uncounted = sanitizeAll(cs.uncountedNodes.names[:min(len(cs.uncountedNodes.names), maxUncountedNames)])
 	v.MoreUncounted = cs.uncountedNodes.count - len(v.Uncounted)
-	if cs.errorRate == 0 {
+	if v.Abandoned = cs.abandonedRate; !cs.hasFailedRequests() {
 		v.ErrorFree = toWallClock(cmp.Or(history.lastErrorAt, history.firstSampleAt), cs.now)
 	}
 	v.Events = history.events.newestFirst(cs.now)

@@ -16,6 +16,18 @@ groups:
           summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.farm }} are failing"
           description: Find the failing member on the status page, then run backhand drain NAME.
 
+      - alert: BackhandRequestsHang
+        expr: |
+          max by (job, farm) (
+            sum_over_time(backhand_farm_abandoned_per_second[1m]) / sum_over_time(backhand_farm_requests_per_second[1m])
+            or backhand_farm_abandoned_per_second / backhand_farm_requests_per_second
+          ) >= 0.01
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Clients give up on {{ $value | humanizePercentage }} of requests to {{ $labels.farm }}"
+          description: Run backhand errors for the paths and members, then check the application and its database.
+
       - alert: BackhandNobodyServes
         expr: max by (job, farm) (backhand_farm_members_serving) == 0 and on (job) max by (job) (backhand_verdict_level) == 2
         for: 30s

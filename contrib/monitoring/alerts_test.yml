@@ -17,6 +17,19 @@ tests:
         eval_time: 16m
         exp_samples: []
 
+  - name: a hang raises an alert without any errors
+    interval: 10s
+    input_series:
+      - { series: 'backhand_verdict_level', values: 2+0x100 }
+      - { series: 'backhand_farm_requests_per_second', values: 10+0x100 }
+      - { series: 'backhand_farm_errors_per_second', values: 0+0x100 }
+      - { series: 'backhand_farm_abandoned_per_second', values: 9+0x100 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="BackhandRequestsHang"}', value: 1 }
+
   - name: errors reported by two agents raise one alert
     interval: 10s
     input_series:

@@ -257,7 +257,7 @@ func TestLogger(t *testing.T) {
 		for id := range uint64(100) {
 			l.Record(event(3+id, "failing", 0, -1), false)
 		}
-		l.Record(event(200, stateErrors, 0, -1), false)
+		l.Record(event(200, "errors", 0, -1), false)
 		l.ReportSuppressed(false)
 		check(maxLogLines-1, "state=errors")
 		time.Sleep(logWindow)

@@ -3,6 +3,7 @@ package eventlog
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,8 +16,8 @@ const (
 	logWindow   = 10 * time.Second
 )
 
-// stateErrors is the state of an event in which a farm's clients get errors.
-const stateErrors = "errors"
+// outageStates are the states of events in which a farm's clients fail.
+var outageStates = []string{"errors", "hanging", "denied"}
 
 // Logger logs events when they begin and end. It is safe for concurrent use.
 type Logger struct {
@@ -63,7 +64,7 @@ func (l *Logger) Record(e status.Event, hasOwnLine bool) {
 	}
 	l.advanceWindow(time.Now())
 	lines := &l.otherLines
-	if e.State == stateErrors {
+	if slices.Contains(outageStates, e.State) {
 		lines = &l.errorLines
 	}
 	if *lines++; *lines > maxLogLines {

@@ -1,0 +1,24 @@
+package status
+
+import (
+	"cmp"
+	"strings"
+)
+
+// SharedAddress is a virtual IP address and the nodes that hold it.
+type SharedAddress struct {
+	Address string   `json:"address"`
+	Holders []string `json:"holders"` // node names; normally exactly one
+}
+
+func newSharedAddresses(all []SharedAddress) (out []SharedAddress) {
+	for _, a := range all {
+		out = append(out, SharedAddress{sanitize(a.Address), sanitizeAll(a.Holders)})
+	}
+	return out
+}
+
+// holderText returns text such as "192.0.2.1 is held by lb1".
+func (a SharedAddress) holderText() string {
+	return a.Address + " is held by " + cmp.Or(strings.Join(a.Holders, " and "), "no node")
+}
