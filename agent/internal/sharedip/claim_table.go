@@ -21,9 +21,9 @@ const (
 	// findingDelay is how long a problem must last to become a finding. A failover takes less.
 	findingDelay = 5 * time.Second
 
-	// Hosts notice at slightly different times that a whole farm has failed, and at more different
-	// times that it is back. A holder therefore yields only after a peer has been able to serve for
-	// minYieldDelay longer than neither was, up to maxYieldDelay.
+	// A holder that cannot serve waits before it yields to a peer that can, because hosts notice a
+	// farm's failure and recovery at different times. The delay is minYieldDelay plus the time for
+	// which neither host could serve, and at most maxYieldDelay.
 	minYieldDelay = time.Second
 	maxYieldDelay = 2500 * time.Millisecond
 )
@@ -166,6 +166,20 @@ func (b *ClaimTable) HandoverPending(now time.Time) bool {
 		}
 	}
 	return false
+}
+
+// Holders returns the nodes that hold each address.
+func (b *ClaimTable) Holders(now time.Time) map[netip.Addr][]node.ID {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.expire(now)
+	holders := map[netip.Addr][]node.ID{}
+	for id, c := range b.claims {
+		for _, addr := range c.Holds {
+			holders[addr] = append(holders[addr], id)
+		}
+	}
+	return holders
 }
 
 // AddressStatus is the status of one shared address.
