@@ -16,11 +16,15 @@ import (
 
 const maxErrorLimit = 500
 
+// classAbandoned is the class of requests whose clients left because of a hang.
+const classAbandoned = "abandoned"
+
 func errorsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "errors", Usage: "list the recent failed requests of all load balancers", ArgsUsage: "[ID]",
-		Description: "The list has 5xx responses, responses that were cut off, and the agents' own " +
-			"4xx responses. If more match than --limit, it has the newest of each kind. With the ID " +
+		Description: "The list has 5xx responses, responses that were cut off, requests that clients " +
+			"abandoned during a hang, and the agents' own 4xx responses. " +
+			"If more match than --limit, it has the newest of each kind. With the ID " +
 			"from an error response, or its first 8 characters, the command shows that request in " +
 			"full, and exits with 1 if it is not found.\n\n" +
 			"Other hosts answer only if keys are enforced. Times are by this host's clock.",
@@ -30,7 +34,7 @@ func errorsCommand() *cli.Command {
 			&cli.StringFlag{Name: "farm", Usage: "only requests for the farm `NAME`"},
 			&cli.StringFlag{Name: "member", Usage: "only requests whose last member was `NAME`"},
 			&cli.IntFlag{Name: "status", Usage: "only responses with the status `CODE`"},
-			&cli.DurationFlag{Name: "since", Usage: "only requests of the last `DURATION`"},
+			&cli.StringFlag{Name: "since", Usage: "only requests since `TIME`: " + sinceExamples},
 			&cli.BoolFlag{
 				Name: "all",
 				Usage: "also list the members' 4xx responses and clients that disconnected, " +
@@ -46,8 +50,14 @@ func errorsCommand() *cli.Command {
 func runErrors(c *cli.Context) error {
 	q := agent.ErrorQuery{
 		ID: strings.TrimSpace(cmp.Or(c.Args().First(), c.String("id"))), URL: c.String("url"), Farm: c.String("farm"),
-		Member: c.String("member"), Status: c.Int("status"), Since: c.Duration("since").Seconds(), All: c.Bool("all"),
-		Limit: c.Int("limit"),
+		Member: c.String("member"), Status: c.Int("status"), All: c.Bool("all"), Limit: c.Int("limit"),
+	}
+	if now := time.Now(); c.IsSet("since") {
+		since, err := parseSince(c.String("since"), now)
+		if err != nil {
+			return usagef("errors: %v", err)
+		}
+		q.Since = now.Sub(since).Seconds()
 	}
 	switch {
 	case c.Args().Present() && c.IsSet("id"):
@@ -101,7 +111,7 @@ func printErrorReport(w io.Writer, r agent.ErrorReport, inFull bool, now time.Ti
 		lines = formatFailureTable(r.Failures, now)
 	}
 	if r.Omitted > 0 {
-		lines = append(lines, fmt.Sprintf("%d more are not shown: add a filter, or raise --limit.", r.Omitted))
+		lines = append(lines, fmt.Sprintf("%d more not shown: add a filter, or raise --limit.", r.Omitted))
 	}
 	lines = append(lines, formatMissingHosts(r.Hosts)...)
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
@@ -115,6 +125,9 @@ func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string 
 		route := f.Route
 		if f.Hop {
 			route, hasHops = "(hop)", true
+		}
+		if f.Class == classAbandoned {
+			f.Reason = "(abandoned)"
 		}
 		rows = append(rows, []string{
 			f.Time.In(now.Location()).Format(time.TimeOnly), f.ID, route, f.Member, strconv.Itoa(f.Status),
@@ -175,6 +188,8 @@ func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []st
 
 func describeFailureStatus(f agent.FailedRequest) string {
 	switch {
+	case f.Class == classAbandoned:
+		return fmt.Sprintf("%d: the client left after waiting far longer than usual", f.Status)
 	case f.Reason == "":
 		return fmt.Sprintf("%d, sent by the web server or application: see its log", f.Status)
 	case f.Status < 400:
@@ -191,7 +206,7 @@ func formatListReach(hosts []agent.QueriedHost) []string {
 			continue
 		}
 		row := []string{h.Name}
-		for _, class := range []string{"server", "rejected", "application", "canceled"} {
+		for _, class := range []string{"server", "rejected", "application", classAbandoned, "canceled"} {
 			cell := ""
 			if seconds, ok := h.Complete[class]; ok {
 				cell = formatDuration(time.Duration(seconds) * time.Second)
@@ -209,6 +224,7 @@ func formatListReach(hosts []agent.QueriedHost) []string {
 			{title: "5XX, CUT OFF"},
 			{title: "AGENT'S 4XX"},
 			{title: "MEMBER'S 4XX"},
+			{title: "ABANDONED"},
 			{title: "DISCONNECTED"},
 		}, rows)...)
 }

@@ -19,12 +19,13 @@ func eventsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "events", Usage: "list member outages and recoveries, request errors, restarts and operator actions",
 		Description: "Lists the last 200 events, or all since a given time, in the order in which the " +
-			"agent learned of them. With --since, the command also works while the agent is stopped.",
+			"agent learned of them. With --since, the command also works while the agent is stopped. " +
+			"A deployment is one line per host; --json and --watch show every step.",
 		Flags: agentClientFlags(
 			jsonFlag(),
 			&cli.StringFlag{
 				Name:  "since",
-				Usage: "list the events since `TIME`: 12h, 2d, 14:30, 2026-11-01 or \"2026-11-01 14:30\"",
+				Usage: "list the events since `TIME`: " + sinceExamples,
 			},
 			&cli.BoolFlag{
 				Name: "watch", Aliases: []string{"w"},
@@ -76,6 +77,9 @@ func (p *eventPrinter) printStored(c *cli.Context) error {
 	}
 	for _, w := range warnings {
 		fmt.Fprintln(c.App.ErrWriter, "warning:", w)
+	}
+	if !p.asJSON && !p.watch {
+		events = mergeDeploySteps(events)
 	}
 	if !c.IsSet("since") {
 		events = lastEvents(events)

@@ -396,6 +396,10 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 	case e.Status != 0:
 		fmt.Fprintf(p.w, "the agent responds with %d: %s\n", e.Status, e.Answer)
 	}
+	if len(e.Chain) == 0 && e.Chosen != nil && e.Chosen.Self {
+		fmt.Fprintln(p.w, "(This is for a client that connects to this web server directly. For other "+
+			"requests,\nthe load balancers' routes decide: run backhand explain on a load balancer.)")
+	}
 	if e.Cookie != "" {
 		fmt.Fprintf(p.w, "the response sets the cookie %s\n", node.Printable(e.Cookie))
 	}

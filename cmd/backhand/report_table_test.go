@@ -36,13 +36,13 @@ func TestPrintErrorReport(t *testing.T) {
 19:00:00  5f0c9a1e7b3d4c62a8e1f09b2d7c4a35  -      -       404   route   GET /a
 2026-03-04:
 15:00:00  5f0c9a1e7b3d4c62a8e1f09b2d7c4a35  shop   www1    500   (app)   POST /checkout
-3 more are not shown: add a filter, or raise --limit.
+3 more not shown: add a filter, or raise --limit.
 No answer from lb2, lb3: silent
 `)
 	report.Failures, report.Omitted = nil, 0
 	check(`No failed request matches. The lists are complete for the last:
-HOST  5XX, CUT OFF  AGENT'S 4XX  MEMBER'S 4XX  DISCONNECTED
-lb1   1h            2s           -             -
+HOST  5XX, CUT OFF  AGENT'S 4XX  MEMBER'S 4XX  ABANDONED  DISCONNECTED
+lb1   1h            2s           -             -          -
 No answer from lb2, lb3: silent
 `)
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 )
 
+const sinceExamples = `12h, 2d, 14:30, 2026-11-01 or "2026-11-01 14:30"`
+
 // daysPattern splits a duration such as 1d12h into its days and the rest.
 var daysPattern = regexp.MustCompile(`^(\d{1,4}(?:\.\d+)?)d(\d.*)?$`)
 

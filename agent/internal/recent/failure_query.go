@@ -22,7 +22,7 @@ type Failure struct {
 	ID       string    `json:"id"`
 	Node     string    `json:"node"`          // the agent that recorded it
 	Hop      bool      `json:"hop,omitempty"` // that agent got it from a load balancer
-	Class    string    `json:"class"`         // "server", "rejected", "application" or "canceled"
+	Class    string    `json:"class"`         // "server", "rejected", "application", "abandoned" or "canceled"
 	Client   string    `json:"client"`
 	Method   string    `json:"method"`
 	Host     string    `json:"host"`
@@ -125,7 +125,7 @@ func selectFailures(all []Failure, limit int) []Failure {
 		f := &all[i]
 		kind := failureKind{f.Status, f.Hop, f.Reason, f.Route, f.Farm, f.Member}
 		candidates[i] = candidate{f, 2 * seen[kind]}
-		if seen[kind]++; f.Class != classes[serverError].name {
+		if seen[kind]++; f.Class != classes[serverError].name && f.Class != classes[abandoned].name {
 			candidates[i].rank++
 		}
 	}

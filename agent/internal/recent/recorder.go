@@ -56,6 +56,7 @@ const (
 	serverError class = iota // a 5xx, or a response that was cut off
 	rejected                 // a 4xx from the agent
 	application              // a 4xx from a member
+	abandoned                // the client left because of a hang
 	canceled                 // the client disconnected or stopped reading
 	numClasses
 	succeeded = numClasses
@@ -69,6 +70,7 @@ var classes = [numClasses]struct {
 	serverError: {"server", 1024, false},
 	rejected:    {"rejected", 512, false},
 	application: {"application", 256, true},
+	abandoned:   {"abandoned", 128, false},
 	canceled:    {"canceled", 128, true},
 }
 
@@ -78,6 +80,8 @@ func classify(o *proxy.Outcome) class {
 		return succeeded
 	case o.Status >= http.StatusInternalServerError, o.Reason == "broken":
 		return serverError
+	case o.Abandoned && o.Reason == "client":
+		return abandoned
 	case o.Reason == "client", o.Reason == "slow" && o.Status < http.StatusBadRequest:
 		return canceled
 	case o.Status < http.StatusBadRequest:

@@ -121,9 +121,26 @@ func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
 	limit := max(cmp.Or(q.Limit, 10), 1)
 	byRequests := func(r Row) float64 { return float64(r.Requests) }
 	report.Busiest, report.Clients = rankRows(paths, limit, byRequests), rankRows(clients, limit, byRequests)
-	report.Slowest = rankRows(paths, limit, func(r Row) float64 { return r.Mean })
+	report.Slowest = rankSlowest(paths, limit)
 	report.Failing = rankRows(paths, limit, func(r Row) float64 { return float64(r.Errors) })
 	return report
+}
+
+// rankSlowest returns the paths with the highest mean latency. A crawler requests many paths once,
+// so those get only a fifth of the rows, unless all paths are like that.
+func rankSlowest(paths map[string]Row, limit int) []Row {
+	rows := rankRows(paths, len(paths), func(r Row) float64 { return r.Mean })
+	if slices.ContainsFunc(rows, func(r Row) bool { return r.Timed > 1 }) {
+		singles := 0
+		rows = slices.DeleteFunc(rows, func(r Row) bool {
+			if r.Timed > 1 {
+				return false
+			}
+			singles++
+			return singles > limit/5
+		})
+	}
+	return rows[:min(limit, len(rows))]
 }
 
 // rankRows returns the rows with the highest positive scores.

@@ -244,3 +244,17 @@ func TestFormerLeadersLoseTheirPriority(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowestPathsAreNotFilledBySingleRequests(t *testing.T) {
+	paths := map[string]Row{"/checkout": {Timed: 500, Mean: 1}, "/": {Timed: 900, Mean: 0.1}}
+	for i := range 50 {
+		paths[fmt.Sprint("/archive-", i)] = Row{Timed: 1, Mean: float64(2 + i)}
+	}
+	got := ""
+	for _, r := range rankSlowest(paths, 10) {
+		got += r.Name + " "
+	}
+	if want := "/archive-49 /archive-48 /checkout / "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"cmp"
+	"regexp"
+
+	"backhand/status"
+)
+
+// deployReason matches the reason with which a deployment drains and undrains its host. Like the
+// names of the steps below, it is part of the stored events.
+var deployReason = regexp.MustCompile(`^(deploy(?: \S+)?): ` +
+	`(?:draining|running the command|checking health|returning to service|failed|ended)$`)
+
+const (
+	stepQueued   = "waiting for its turn"
+	stepFailed   = "failed"
+	stepReturned = "back in service"
+)
+
+// mergeDeploySteps replaces the events of each host's deployment with one that has its last step.
+// The events must be in the order of their IDs.
+func mergeDeploySteps(events []status.Event) (merged []status.Event) {
+	current := map[string]int{} // by host: the index of its last deployment
+	for _, e := range events {
+		var title, step string
+		switch reason := deployReason.FindStringSubmatch(e.Why); {
+		case e.State == "deploy":
+			step = e.Why
+		case reason != nil && e.State == "undrained":
+			title, step = reason[1], stepReturned
+		case reason != nil && e.State == string(status.Draining):
+			title = reason[1] // it is sampled, so it may follow later steps
+		default:
+			merged = append(merged, e)
+			continue
+		}
+		i, exists := current[e.Member]
+		if !exists || beginsDeployment(merged[i].Why, step) {
+			i = len(merged)
+			current[e.Member] = i
+			merged = append(merged, status.Event{ID: e.ID, At: e.At, Until: e.At, Member: e.Member, State: "deploy", Why: stepQueued})
+		}
+		d := &merged[i]
+		d.State, d.Who = cmp.Or(title, d.State), cmp.Or(e.Who, d.Who)
+		if step == "" && d.Why == stepQueued {
+			step = e.State
+		}
+		if d.Why != stepFailed && (step == stepFailed || !d.Until.IsZero()) {
+			d.Until, d.EndUnknown = e.Until, e.EndUnknown
+		}
+		d.Why = cmp.Or(step, d.Why)
+	}
+	return merged
+}
+
+// beginsDeployment reports whether step belongs to another deployment than the previous step. A
+// host returns to service once for each of its farms.
+func beginsDeployment(previous, step string) bool {
+	return step == stepQueued || previous == stepFailed && step != "" || previous == stepReturned && step != stepReturned
+}

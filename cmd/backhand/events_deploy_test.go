@@ -1,0 +1,47 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/status"
+)
+
+func TestDeploymentIsOneLinePerHost(t *testing.T) {
+	at := func(second int) time.Time { return time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC) }
+	step := func(second int, host, name string) status.Event {
+		return status.Event{At: at(second), Until: at(second), Member: host, State: "deploy", Why: name}
+	}
+	change := func(second int, until time.Time, host, state, why string) status.Event {
+		return status.Event{At: at(second), Until: until, Member: host, Farm: "web", State: state, Why: why, Who: "root"}
+	}
+	var got strings.Builder
+	for _, e := range mergeDeploySteps([]status.Event{
+		step(0, "www1", stepQueued),
+		step(0, "www2", stepQueued),
+		change(1, at(9), "www1", "draining", "deploy v2: draining"),
+		step(3, "www1", "running the command"),
+		step(5, "www1", "checking health"),
+		change(9, at(9), "www1", "undrained", "deploy v2: ended"),
+		change(9, at(9), "www1", "undrained", "deploy v2: ended"), // its second farm
+		step(12, "www2", stepFailed),
+		change(13, at(25), "www2", "draining", "deploy v2: failed"),
+		step(20, "www2", "running the command"),
+		change(25, at(25), "www2", "undrained", "deploy v1: ended"),
+		change(30, at(35), "www3", "draining", "deploy: by hand"),
+		change(40, time.Time{}, "www1", "draining", "deploy: draining"),
+		step(42, "www1", "running the command"),
+	}) {
+		got.WriteString(e.Line(at(50))[len("2026-01-02 03:04:"):] + "\n")
+	}
+	const want = `00  www1 deploy v2 (for 9 s): back in service, by root
+00  www2 deploy v2 (for 12 s): failed, by root
+20  www2 deploy v1 (for 5 s): back in service, by root
+30  web/www3 draining (for 5 s): deploy: by hand, by root
+40  www1 deploy (10 s so far): running the command, by root
+`
+	if got.String() != want {
+		t.Errorf("got\n%swant\n%s", &got, want)
+	}
+}
