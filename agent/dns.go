@@ -9,7 +9,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/replica"
+	"backhand/agent/internal/dnsmembers"
 	"backhand/status"
 )
 
@@ -38,7 +38,7 @@ func configuredHosts(cfg *config.Config) (hosts []string) {
 	}
 	for _, f := range cfg.Farm {
 		for _, m := range f.Member {
-			if !replica.IsSRV(m.URL) {
+			if !dnsmembers.IsSRV(m.URL) {
 				add(m.URL)
 			}
 		}

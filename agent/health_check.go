@@ -17,7 +17,7 @@ import (
 	"backhand/agent/farm"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/replica"
+	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
@@ -86,7 +86,7 @@ func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, err
 	for i := range cfg.Farm {
 		f := &cfg.Farm[i]
 		for _, p := range f.Member {
-			if !f.Check.On() && !replica.HasHostName(p.URL) {
+			if !f.Check.On() && !dnsmembers.HasHostName(p.URL) {
 				continue
 			}
 			m := newMonitoredMember(f, p, cfg.Hide, cs.dnsCache, cs.wrapDial)
@@ -122,7 +122,7 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name
 			dial := healthCheckDialer(reach, &url.URL{Host: addr}, cache)
-			cfg.URL = replica.URL(m.url, addr)
+			cfg.URL = dnsmembers.URL(m.url, addr)
 			cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, addr) }
 		}
 		if wrap != nil {
@@ -183,7 +183,7 @@ func (cs *healthChecker) syncChecks(m *monitoredMember) {
 	for _, r := range m.replicas.Replicas {
 		wanted[r.Addr] = true
 	}
-	if len(wanted) == 0 && !replica.IsSRV(m.url) {
+	if len(wanted) == 0 && !dnsmembers.IsSRV(m.url) {
 		wanted[""] = true
 	} else if m.key.check.On() {
 		cs.store.Check(m.key.farm, m.key.name, nil, time.Now()) // replicas have their own results

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/replica"
+	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/node"
 )
 
@@ -47,7 +47,7 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 	level := slog.LevelInfo // unless a change was unintended
 	for _, f := range s.Farms {
 		for _, m := range f.Members {
-			if replica.IsMissing(m) {
+			if dnsmembers.IsMissing(m) {
 				continue // with rotating DNS answers, this changes at every lookup
 			}
 			reason := unavailableReason(f, m, now)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/replica"
+	"backhand/agent/internal/dnsmembers"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/node"
 )
@@ -27,7 +27,7 @@ const (
 
 // nameState is the state of a physical's host name.
 type nameState struct {
-	replicas  replica.Set
+	replicas  dnsmembers.Set
 	version   uint64 // of the DNS answer that replicas reflects
 	probing   bool   // probeFamilies is running
 	lastProbe time.Time
@@ -35,18 +35,18 @@ type nameState struct {
 
 // expandReplicas replaces each physical that has replicas with one physical per replica.
 func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical {
-	if !slices.ContainsFunc(listed, func(p node.Physical) bool { return replica.HasHostName(p.URL) }) {
+	if !slices.ContainsFunc(listed, func(p node.Physical) bool { return dnsmembers.HasHostName(p.URL) }) {
 		return listed
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	out := make([]node.Physical, 0, len(listed))
 	for i := range listed {
-		p, set := &listed[i], new(replica.Set)
+		p, set := &listed[i], new(dnsmembers.Set)
 		// During a reload, listed may be ahead of cs.members.
 		if m := cs.members[physicalID{p.Farm, p.Name}]; m != nil && *m.url == *p.URL {
 			set = &m.replicas
-		} else if replica.IsSRV(p.URL) && cs.group != nil {
+		} else if dnsmembers.IsSRV(p.URL) && cs.group != nil {
 			set.SetServices(cs.dnsCache.Follow(p.URL.Hostname(), true).Services, time.Now())
 		}
 		out = set.Expand(out, p)
@@ -58,7 +58,7 @@ func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical 
 func (cs *healthChecker) awaitSRVRecords(members map[physicalID]*monitoredMember) {
 	pollLookups(context.Background(), func() (pending bool) {
 		for _, m := range members {
-			if replica.IsSRV(m.url) && cs.dnsCache.Follow(m.url.Hostname(), true).Pending {
+			if dnsmembers.IsSRV(m.url) && cs.dnsCache.Follow(m.url.Hostname(), true).Pending {
 				pending = true
 			}
 		}
@@ -83,7 +83,7 @@ func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
 	}
 	var named []*monitoredMember
 	for _, m := range cs.members {
-		if replica.HasHostName(m.url) {
+		if dnsmembers.HasHostName(m.url) {
 			named = append(named, m)
 		}
 	}
@@ -123,7 +123,7 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 	if cs.members[physicalID{m.key.farm, m.key.name}] != m {
 		return false // replaced by a reload
 	}
-	isSRV := replica.IsSRV(m.url)
+	isSRV := dnsmembers.IsSRV(m.url)
 	answer := cs.dnsCache.Follow(m.url.Hostname(), isSRV)
 	now := time.Now()
 	changed := m.replicas.Expire(now, func(addr string) bool { return cs.isUnreachable(m, addr) })
@@ -142,7 +142,7 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 	if allFail {
 		cs.dnsCache.Refresh(m.url.Hostname(), isSRV)
 	}
-	if !m.probing && replica.NeedsFamily(answer.Addrs) && m.isFamilyProbeDue(allFail) {
+	if !m.probing && dnsmembers.NeedsFamily(answer.Addrs) && m.isFamilyProbeDue(allFail) {
 		m.probing = true
 		cs.group.Go(func(ctx context.Context) { cs.probeFamilies(ctx, m, answer.Addrs) })
 	}
@@ -162,24 +162,24 @@ func (cs *healthChecker) allReplicasFail(m *monitoredMember) bool {
 	f, now := cs.snapshot().Farm(m.key.farm), time.Now()
 	return f != nil && !slices.ContainsFunc(f.Members, func(o *node.Member) bool {
 		return o.Physical != nil && o.Name == m.key.name && !o.Physical.Standing.Down &&
-			!o.Live.Unreachable(now) && !replica.IsMissing(o)
+			!o.Live.Unreachable(now) && !dnsmembers.IsMissing(o)
 	})
 }
 
 // isFamilyProbeDue reports whether to find out which address family of m works.
 func (m *monitoredMember) isFamilyProbeDue(allFail bool) bool {
 	age := time.Since(m.lastProbe)
-	if allFail || m.replicas.Family == replica.Undecided {
+	if allFail || m.replicas.Family == dnsmembers.Undecided {
 		return age >= familyRetryInterval
 	}
-	return m.replicas.Family == replica.IPv6 && age >= familyRecheckInterval
+	return m.replicas.Family == dnsmembers.IPv6 && age >= familyRecheckInterval
 }
 
 // probeFamilies selects IPv4 if one of its addresses passes the member's health check or, without a
 // check, accepts a connection. Otherwise it tries IPv6. The fixed order makes agents agree.
 func (cs *healthChecker) probeFamilies(ctx context.Context, m *monitoredMember, addrs []netip.Addr) {
-	working := replica.Undecided
-	for _, family := range []replica.Family{replica.IPv4, replica.IPv6} {
+	working := dnsmembers.Undecided
+	for _, family := range []dnsmembers.Family{dnsmembers.IPv4, dnsmembers.IPv6} {
 		if m.anyPasses(ctx, family.Filter(addrs)) {
 			working = family
 			break
@@ -188,7 +188,7 @@ func (cs *healthChecker) probeFamilies(ctx context.Context, m *monitoredMember, 
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	m.probing, m.lastProbe = false, time.Now()
-	if working != replica.Undecided && working != m.replicas.Family && ctx.Err() == nil {
+	if working != dnsmembers.Undecided && working != m.replicas.Family && ctx.Err() == nil {
 		m.replicas.Family, m.version = working, 0
 		cs.refreshName(m)
 	}
@@ -221,7 +221,7 @@ func (m *monitoredMember) anyPasses(ctx context.Context, addrs []netip.Addr) boo
 // are part of the protocol.
 type savedReplicas struct {
 	Farm, Name, URL string
-	Set             replica.Set
+	Set             dnsmembers.Set
 }
 
 func (cs *healthChecker) HandOver(e *upgrade.Handover) (resume func()) {

@@ -1,9 +1,9 @@
-// Package replica turns a physical whose host name has several addresses or SRV records into one
+// Package dnsmembers turns a physical whose host name has several addresses or SRV records into one
 // member per server. It does no I/O: the agent supplies DNS records and health check results.
 //
 // A name with at most one address per family, such as localhost, is one server. It has no replicas
 // and is dialed by name.
-package replica
+package dnsmembers
 
 import (
 	"cmp"
