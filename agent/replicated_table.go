@@ -87,7 +87,7 @@ func allowAnyNode(*node.Node) error { return nil }
 // hearTableNote passes a note to all tables, each of which ignores those of the others.
 func (a *Agent) hearTableNote(from node.ID, note []byte) (err error) {
 	for _, t := range a.tables {
-		err = cmp.Or(err, t.Hear(from, note))
+		err = cmp.Or(err, t.Receive(from, note))
 	}
 	return err
 }

@@ -44,9 +44,9 @@ func (t *Table) appendNote(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, t.current.Load().digest)
 }
 
-// Hear processes a note for which IsNote is true, and ignores those of other tables. It neither
+// Receive processes a note for which IsNote is true, and ignores those of other tables. It neither
 // blocks nor retains the note.
-func (t *Table) Hear(from node.ID, note []byte) error {
+func (t *Table) Receive(from node.ID, note []byte) error {
 	switch {
 	case len(note) < noteSize:
 		return errors.New("malformed note: truncated digest")

@@ -70,7 +70,7 @@ func (c *cluster) tell(from *host, note []byte) {
 	c.notes++
 	for _, to := range c.hosts {
 		if to != from && !to.isAway && !from.isAway && rand.N(100) >= c.lossPercent {
-			if err := to.Hear(from.cfg.Self, note); err != nil || !IsNote(note) {
+			if err := to.Receive(from.cfg.Self, note); err != nil || !IsNote(note) {
 				c.t.Errorf("note %x: %v", note, err)
 			}
 		}
@@ -342,7 +342,7 @@ func FuzzTable(f *testing.F) {
 	f.Add([]byte{1, 32, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 7})
 	f.Fuzz(func(t *testing.T, input []byte) {
 		table := New(standaloneConfig(2))
-		_, _ = table.Hear(node.ID{2}, input), table.Load(string(input))
+		_, _ = table.Receive(node.ID{2}, input), table.Load(string(input))
 		var m Message
 		if json.Unmarshal(input, &m) == nil {
 			_, _ = table.Serve(m)
