@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/status/athena"
 )
 
@@ -92,7 +93,7 @@ func (c *cluster) pushStats(ctx context.Context, t *fakeOrigin, apiURL string) {
 			failed = err != nil
 			c.printf("%s pushing its load to %s: %s", t.name, apiURL, describePushResult(err))
 		}
-		if !sleep(ctx, pushInterval) {
+		if !component.Sleep(ctx, pushInterval) {
 			return
 		}
 	}
@@ -124,7 +125,7 @@ func pushOnce(ctx context.Context, apiURL, update string) error {
 // runBackgroundJobs periodically occupies the first server with a job.
 func (c *cluster) runBackgroundJobs(ctx context.Context) {
 	busy := c.servers[0]
-	for wait := firstJobDelay; sleep(ctx, wait); wait = jobInterval - jobDuration {
+	for wait := firstJobDelay; component.Sleep(ctx, wait); wait = jobInterval - jobDuration {
 		c.printf("%s reports a background job, so requests for %s go to the other server",
 			busy.name, reportsPath)
 		job, end := context.WithTimeout(ctx, jobDuration)

@@ -293,15 +293,3 @@ func sumCounts(m map[string]int) (n int) {
 	}
 	return n
 }
-
-// sleep waits for d and reports false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

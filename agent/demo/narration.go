@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent"
+	"backhand/agent/internal/component"
 )
 
 // printIntro prints the URLs and commands to try.
@@ -85,13 +86,13 @@ func (c *cluster) simulateCrashes(ctx context.Context) {
 	i := slices.IndexFunc(c.origins, func(t *fakeOrigin) bool { return t.name == crashingNode })
 	wait := firstCrashDelay
 	for {
-		if !sleep(ctx, wait) {
+		if !component.Sleep(ctx, wait) {
 			return
 		}
 		c.printf("stopping the origin of %s; its agent detects this and requests go to other members",
 			crashingNode)
 		c.origins[i].crash()
-		if !sleep(ctx, crashDuration) {
+		if !component.Sleep(ctx, crashDuration) {
 			return
 		}
 		if err := c.origins[i].start(); err != nil {
@@ -110,7 +111,7 @@ func (c *cluster) printProgress(ctx context.Context) {
 		return
 	}
 	before := map[string]int{}
-	for sleep(ctx, progressInterval) {
+	for component.Sleep(ctx, progressInterval) {
 		served, failed := c.load.counts()
 		line := ""
 		for _, name := range append(nodeNames(), serverNames()...) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/gossip/node"
 )
 
@@ -119,15 +120,8 @@ func (t *Table) Run(ctx context.Context, report func(peer node.ID, err error)) {
 		case peer := <-t.differing:
 			numRecords, _, err := t.exchange(ctx, peer)
 			report(peer, err)
-			sleep(ctx, syncPause+time.Duration(numRecords)*pausePerRecord)
+			component.Sleep(ctx, syncPause+time.Duration(numRecords)*pausePerRecord)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -146,6 +140,6 @@ func (t *Table) sendNotes(ctx context.Context) {
 		if !t.isAnnounced.Swap(false) && (t.current.Load().size > 0 || isContested) {
 			t.cfg.Tell(t.appendNote(nil))
 		}
-		sleep(ctx, notePause)
+		component.Sleep(ctx, notePause)
 	}
 }
