@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -41,8 +42,8 @@ func (a *Agent) newCertificates() *acmeComponent {
 			return response, err
 		},
 	}
-	if a.state.dir != "" {
-		cfg.Dir = a.state.path("acme")
+	if a.state.Path() != "" {
+		cfg.Dir = filepath.Join(a.state.Path(), "acme")
 	}
 	c.manager = acme.New(cfg)
 	channel.Handle(a.channel, message, func(*node.Node) error {

@@ -119,7 +119,7 @@ func (d *deployer) validateRequest(r rollout.Request) error {
 
 // checkSaved returns an error if a restart of the agent could lose the turn.
 func (d *deployer) checkSaved() error {
-	if err := d.agent.state.flushUnsaved(); err != nil {
+	if err := d.agent.state.FlushUnsaved(); err != nil {
 		return fmt.Errorf("cannot save the deployment in state_dir: %w", err)
 	}
 	return nil

@@ -32,8 +32,7 @@ type eventRecorder struct {
 }
 
 func (a *Agent) newEventRecorder() *eventRecorder {
-	ownsDir := func() bool { return a.state.controlSocket() != "" }
-	return &eventRecorder{agent: a, store: eventlog.NewStore(a.state.dir, ownsDir), logger: eventlog.NewLogger(a.log)}
+	return &eventRecorder{agent: a, store: eventlog.NewStore(a.state.Path(), a.state.IsAvailable), logger: eventlog.NewLogger(a.log)}
 }
 
 // addOwnEvent records an event about this agent.
@@ -84,13 +83,13 @@ func (r *eventRecorder) loadEarlierEvents() eventlog.Contents {
 		return r.store.TakeOver(handover)
 	}
 	earlier := r.store.Load()
-	if a.handover == nil || a.state.dir == "" {
+	if a.handover == nil || a.state.Path() == "" {
 		return earlier
 	}
 	// Releases up to 1.2 hand over no events, but still answer commands.
 	ctx, cancel := context.WithTimeout(context.Background(), oldEventsTimeout)
 	defer cancel()
-	v, _ := NewClient(a.state.dir).View(ctx) // without an answer, the events are lost
+	v, _ := NewClient(a.state.Path()).View(ctx) // without an answer, the events are lost
 	var lastID uint64
 	if n := len(earlier.Events); n > 0 {
 		lastID = earlier.Events[n-1].ID

@@ -274,8 +274,8 @@ func (c *keyCluster) droppedNothing(reasons ...gossip.Reason) {
 				c.t.Errorf("www%d dropped %d beats: %v", i+1, n, r)
 			}
 		}
-		if h.agent.state.boot != h.agent.state.bootNumber() || strings.Contains(h.log.String(), "level=ERROR") {
-			c.t.Errorf("www%d restarted or logged an error:\n%s", i+1, h.log.String())
+		if strings.Contains(h.log.String(), "level=ERROR") {
+			c.t.Errorf("www%d logged an error:\n%s", i+1, h.log.String())
 		}
 	}
 	c.metric(0, `backhand_unproved_total{route="/"} 0`)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -121,12 +122,12 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 	dir := t.TempDir()
 	start := func() float64 {
 		t.Helper()
-		s, err := openState(dir, time.Now(), quiet)
+		s, err := statedir.Open(dir, time.Now(), quiet)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.close()
-		a := &Agent{log: quiet, state: s}
+		defer s.Close()
+		a := &Agent{log: quiet, state: persistentState{Dir: s}}
 		a.initCPUSpeed()
 		return a.cpuSpeed
 	}

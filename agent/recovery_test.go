@@ -22,6 +22,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/interop"
 	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/statedir"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
@@ -291,32 +292,13 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.eventually(func() error { return f.client().Reload(t.Context(), false) })
-	if _, err := openState(f.dir, time.Now(), log); err == nil {
+	if _, err := statedir.Open(f.dir, time.Now(), log); err == nil {
 		t.Error("a second agent could lock the directory")
 	}
 	for name, want := range map[string]fmt.Stringer{"id": f.state.id, "member": node.Draining} {
-		if got, err := os.ReadFile(f.state.path(name)); string(got) != want.String()+"\n" {
+		if got, err := os.ReadFile(filepath.Join(f.state.Path(), name)); string(got) != want.String()+"\n" {
 			t.Errorf("%s is %q, %v; want %v", name, got, err, want)
 		}
-	}
-}
-
-func TestRemovedStateDirIsNotTakenFromAnotherAgent(t *testing.T) {
-	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
-	first, err := openState(dir, time.Now(), log)
-	if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
-		t.Fatal(err)
-	}
-	defer first.close()
-	second, err := openState(dir, time.Now(), log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer second.close()
-	_, err = first.recreateDir()
-	first.saveMemberState(node.Draining)
-	if err == nil || first.controlSocket() != "" || second.loadMemberState(log) != node.Up {
-		t.Errorf("the first agent uses the second agent's directory: %v", err)
 	}
 }
 

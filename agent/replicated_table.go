@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -53,7 +54,7 @@ type tableSyncFailure struct {
 // openTable loads a table from the named file in state_dir. It completes cfg, except for Changed
 // and the functions that reach other agents.
 func (a *Agent) openTable(name string, cfg replicated.Config) *replicated.Table {
-	cfg.Self, cfg.Save = a.state.id, func(text string) { a.state.save(name, text) }
+	cfg.Self, cfg.Save = a.state.id, func(text string) { a.state.Save(name, text) }
 	cfg.BeginChange = func() (func(), error) {
 		if !a.upgradeMu.TryRLock() {
 			return nil, errUpgrading // the new process would miss the change
@@ -61,9 +62,7 @@ func (a *Agent) openTable(name string, cfg replicated.Config) *replicated.Table 
 		return a.upgradeMu.RUnlock, nil
 	}
 	table := replicated.New(cfg)
-	a.state.mu.Lock()
-	defer a.state.mu.Unlock()
-	readState(a.state, name, func(text string) (struct{}, error) { return struct{}{}, table.Load(text) }, a.log)
+	statedir.Read(a.state.Dir, name, func(text string) (struct{}, error) { return struct{}{}, table.Load(text) })
 	return table
 }
 

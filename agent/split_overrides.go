@@ -14,6 +14,7 @@ import (
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status"
@@ -63,10 +64,7 @@ func (s *splitOverrides) override(route string) *proxy.SplitOverride {
 
 // loadRoutes reads the routes of the last run, because the file may have been edited since.
 func (s *splitOverrides) loadRoutes() {
-	state := s.agent.state
-	state.mu.Lock()
-	defer state.mu.Unlock()
-	routes, _ := readState(state, splitRoutesFile, parseJSON[[]trackedRoute], s.agent.log)
+	routes := statedir.ReadJSON[[]trackedRoute](s.agent.state.Dir, splitRoutesFile)
 	for i := range routes {
 		s.routes = append(s.routes, &routes[i])
 	}
@@ -148,7 +146,7 @@ func (s *splitOverrides) publish() {
 	s.byRoute.Store(&all)
 	if text := formatTrackedRoutes(s.routes); text != s.savedRoutes {
 		s.savedRoutes = text
-		s.agent.state.save(splitRoutesFile, text)
+		s.agent.state.Save(splitRoutesFile, text)
 	}
 }
 

@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,7 +11,10 @@ import (
 	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/statedir"
 )
+
+var quiet = slog.New(slog.DiscardHandler)
 
 func TestStateBelongsToItsCluster(t *testing.T) {
 	dir, files := t.TempDir(), []string{"splits", "split_routes", "bans", "bans_local", "states.json", rosterFile}
@@ -22,18 +26,18 @@ func TestStateBelongsToItsCluster(t *testing.T) {
 	}
 	expect := func(cluster string, isApplied bool, problem string) {
 		t.Helper()
-		s, err := openState(dir, time.Now(), quiet)
+		s, err := statedir.Open(dir, time.Now(), quiet)
 		must(err)
-		defer s.close()
-		s.selectCluster(cluster, false, quiet)
+		defer s.Close()
+		s.SelectCluster(cluster, clusterFiles, false)
 		for _, name := range files {
-			if s.hasMarker(name, quiet) != isApplied {
+			if s.HasMarker(name) != isApplied {
 				t.Errorf("cluster %s: %s is loaded: %v", cluster, name, !isApplied)
 			}
 		}
 		var problems component.Problems
-		s.reportOtherClusters(&problems)
-		err = s.flushUnsaved()
+		stateSaver{state: s, notices: &problems}.reportOtherClusters()
+		err = s.FlushUnsaved()
 		for _, f := range problems.List(time.Now()) {
 			err = errors.Join(err, errors.New(f.Text))
 		}

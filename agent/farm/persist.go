@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/statefile"
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -149,7 +149,7 @@ func (s *Store) saveIfDirty(failing *bool) {
 	*failing = err != nil
 }
 
-func replaceFile(file string, text []byte) error { return statefile.Write(file, text) }
+func replaceFile(file string, text []byte) error { return statedir.WriteFile(file, text) }
 
 func encodeFile(f *savedFile) ([]byte, error) {
 	text, err := json.MarshalIndent(f, "", "  ")

@@ -1,6 +1,7 @@
-package agent
+package statedir
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -13,13 +14,13 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func openForTest(t *testing.T, dir string, now time.Time) *persistentState {
+func openForTest(t *testing.T, dir string, now time.Time) *Dir {
 	t.Helper()
-	s, err := openState(dir, now, quiet)
+	s, err := Open(dir, now, quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.close)
+	t.Cleanup(s.Close)
 	return s
 }
 
@@ -27,9 +28,9 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "for us")
 	now := time.UnixMilli(1_800_000_000_000)
 	first := openForTest(t, dir, now)
-	first.close()
+	first.Close()
 	second := openForTest(t, dir, now.Add(time.Hour))
-	second.close()
+	second.Close()
 	third := openForTest(t, dir, now.Add(-24*time.Hour)) // the clock was set back
 	if second.id != first.id || third.id != first.id {
 		t.Errorf("ids differ: %v, %v, %v", first.id, second.id, third.id)
@@ -42,7 +43,7 @@ func TestStateKeepsTheIDAndRaisesTheBootNumber(t *testing.T) {
 func TestStateDirIsLockedByOneAgent(t *testing.T) {
 	dir := t.TempDir()
 	openForTest(t, dir, time.Now())
-	_, err := openState(dir, time.Now(), quiet)
+	_, err := Open(dir, time.Now(), quiet)
 	if err == nil || !strings.Contains(err.Error(), "is in use by another agent (pid ") {
 		t.Errorf("a second agent got %v, want an error that names the first", err)
 	}
@@ -59,7 +60,7 @@ func TestStateRenamesCorruptFiles(t *testing.T) {
 			if s.id == (node.ID{}) || s.boot == 0 {
 				t.Errorf("id %v, boot %d: want fresh ones", s.id, s.boot)
 			}
-			if _, ok := s.loadSpeed(quiet); ok {
+			if _, ok := s.LoadSpeed(); ok {
 				t.Error("a corrupt or missing speed counts as measured")
 			}
 			kept, err := os.ReadFile(filepath.Join(dir, name+".broken"))
@@ -75,16 +76,16 @@ func TestStateWithoutDirectoryIsNotPersisted(t *testing.T) {
 	if a.id == b.id || a.id.IsZero() {
 		t.Errorf("ids %v and %v: want two fresh ones", a.id, b.id)
 	}
-	if a.controlSocket() != "" {
-		t.Errorf("control socket %q without a directory", a.controlSocket())
+	if a.IsAvailable() {
+		t.Error("a directory is available although none is configured")
 	}
 }
 
 func TestStateKeepsTheSpeed(t *testing.T) {
 	dir := t.TempDir()
 	s := openForTest(t, dir, time.Now())
-	s.saveSpeed(1234.5)
-	if v, ok := s.loadSpeed(quiet); !ok || v != 1234.5 {
+	s.SaveSpeed(1234.5)
+	if v, ok := s.LoadSpeed(); !ok || v != 1234.5 {
 		t.Errorf("speed %v, %v: want 1234.5", v, ok)
 	}
 }
@@ -94,7 +95,7 @@ func TestStateKeepsTheSpeed(t *testing.T) {
 func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 	dir := t.TempDir()
 	first := openForTest(t, dir, time.Now())
-	first.close()
+	first.Close()
 	// Make the writes fail by putting a directory in each file's place. Unlike permissions, this
 	// works even if the test runs as root.
 	for _, name := range []string{"boot", "member"} {
@@ -104,22 +105,22 @@ func TestStateThatCannotBeWrittenIsWrittenLater(t *testing.T) {
 		}
 	}
 	s := openForTest(t, dir, time.Now())
-	s.saveMemberState(node.Draining)
-	if s.id != first.id || s.flushUnsaved() == nil {
-		t.Errorf("id %v, want %v; fault %v", s.id, first.id, s.flushUnsaved())
+	s.SaveMemberState(node.Draining)
+	if s.id != first.id || s.FlushUnsaved() == nil {
+		t.Errorf("id %v, want %v; fault %v", s.id, first.id, s.FlushUnsaved())
 	}
 	for _, name := range []string{"boot", "member"} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.flushUnsaved(); err != nil {
+	if err := s.FlushUnsaved(); err != nil {
 		t.Fatal(err)
 	}
-	s.close()
+	s.Close()
 	again := openForTest(t, dir, time.UnixMilli(1))
-	if again.loadMemberState(quiet) != node.Draining || again.boot <= s.boot {
-		t.Errorf("after a restart: %v, boot %d, before %d", again.loadMemberState(quiet), again.boot, s.boot)
+	if again.LoadMemberState() != node.Draining || again.boot <= s.boot {
+		t.Errorf("after a restart: %v, boot %d, before %d", again.LoadMemberState(), again.boot, s.boot)
 	}
 }
 
@@ -129,7 +130,26 @@ func TestStateDirCannotBeCreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openForTest(t, filepath.Join(file, "below"), time.Now())
-	if s.id.IsZero() || s.controlSocket() != "" || s.flushUnsaved() == nil {
-		t.Errorf("id %v, control socket %q, fault %v", s.id, s.controlSocket(), s.flushUnsaved())
+	if s.id.IsZero() || s.IsAvailable() || s.FlushUnsaved() == nil {
+		t.Errorf("id %v, available %v, fault %v", s.id, s.IsAvailable(), s.FlushUnsaved())
+	}
+}
+
+func TestRemovedStateDirIsNotTakenFromAnotherAgent(t *testing.T) {
+	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
+	first, err := Open(dir, time.Now(), log)
+	if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	second, err := Open(dir, time.Now(), log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer second.Close()
+	_, err = first.Recreate()
+	first.SaveMemberState(node.Draining)
+	if err == nil || first.IsAvailable() || second.LoadMemberState() != node.Up {
+		t.Errorf("the first agent uses the second agent's directory: %v", err)
 	}
 }

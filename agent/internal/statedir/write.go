@@ -1,5 +1,4 @@
-// Package statefile writes the small files in state_dir atomically, even when the disk is full.
-package statefile
+package statedir
 
 import (
 	"crypto/rand"
@@ -22,8 +21,8 @@ const (
 
 var reserveMu sync.Mutex // held while the reserve is spent or refilled
 
-// Write atomically replaces a file and syncs it. If the disk is full, it frees the reserve.
-func Write(path string, text []byte) error {
+// WriteFile atomically replaces a file and syncs it. If the disk is full, it frees the reserve.
+func WriteFile(path string, text []byte) error {
 	err := writeAtomic(path, text)
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
@@ -42,8 +41,8 @@ func writeAtomic(path string, text []byte) error {
 	return renameio.WriteFile(path, text, 0o640, renameio.WithTempDir(filepath.Dir(path)))
 }
 
-// Reserve creates or refills the reserve file in dir, as far as space allows.
-func Reserve(dir string) {
+// reserve creates or refills the reserve file in dir, as far as space allows.
+func reserve(dir string) {
 	reserveMu.Lock()
 	defer reserveMu.Unlock()
 	fillReserve(dir)
@@ -63,11 +62,11 @@ func fillReserve(dir string) {
 	}
 }
 
-// tempFilePattern matches the names of the temporary files that Write creates.
+// tempFilePattern matches the names of the temporary files that WriteFile creates.
 var tempFilePattern = regexp.MustCompile(`^\.[a-z_.]+[0-9]{12,}$`)
 
-// RemoveTempFiles removes files left by an interrupted Write. No Write may be in progress.
-func RemoveTempFiles(dir string) {
+// removeTempFiles removes files left by an interrupted WriteFile. No WriteFile may be in progress.
+func removeTempFiles(dir string) {
 	all, _ := os.ReadDir(dir) // leftovers are harmless
 	for _, f := range all {
 		if tempFilePattern.MatchString(f.Name()) {

@@ -1,4 +1,4 @@
-package statefile
+package statedir
 
 import (
 	"path/filepath"
@@ -17,11 +17,11 @@ func TestRemoveTempFilesKeepsOtherFiles(t *testing.T) {
 	defer killed.Close()
 	want := []string{filepath.Join(dir, ".notes2024"), filepath.Join(dir, "states.json")}
 	for _, path := range want {
-		if err := Write(path, nil); err != nil {
+		if err := WriteFile(path, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	RemoveTempFiles(dir)
+	removeTempFiles(dir)
 	if got, _ := filepath.Glob(filepath.Join(dir, "*")); !slices.Equal(got, want) {
 		t.Errorf("there are %v", got)
 	}
