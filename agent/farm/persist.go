@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -148,8 +147,6 @@ func (s *Store) saveIfDirty(failing *bool) {
 	}
 	*failing = err != nil
 }
-
-func replaceFile(file string, text []byte) error { return statedir.WriteFile(file, text) }
 
 func encodeFile(f *savedFile) ([]byte, error) {
 	text, err := json.MarshalIndent(f, "", "  ")

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
 
@@ -59,7 +60,7 @@ type Store struct {
 // currently always nil.
 func New(cfg Config) (*Store, error) {
 	s := &Store{
-		self: cfg.Self, writeFile: replaceFile, changed: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1),
+		self: cfg.Self, writeFile: statedir.WriteFile, changed: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1),
 		saveRequests: make(chan chan struct{}), layout: newLayout(cfg.Layout, &layout{}, cfg.Start),
 	}
 	s.changeLog.log, s.changeLog.onChange = cfg.Log, cfg.Said

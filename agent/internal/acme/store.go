@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/renameio/v2"
+	"backhand/agent/internal/statedir"
 )
 
 // The store has these files:
@@ -233,15 +233,13 @@ func (m *Manager) read(file string) ([]byte, error) {
 
 // write moves a file from m.unsaved to the disk, and reports whether it succeeded.
 func (m *Manager) write(file string) bool {
-	switch path := filepath.Join(m.cfg.Dir, file); {
+	switch {
 	case m.handedOver:
 		return false // the files belong to the new process
 	case m.cfg.Dir == "":
 		m.saveErr = errors.New("state_dir is not available")
 	default:
-		if m.saveErr = os.MkdirAll(filepath.Dir(path), 0o700); m.saveErr == nil {
-			m.saveErr = renameio.WriteFile(path, m.unsaved[file], 0o600, renameio.WithTempDir(m.cfg.Dir))
-		}
+		m.saveErr = statedir.WritePrivateFile(m.cfg.Dir, file, m.unsaved[file])
 	}
 	if m.saveErr == nil {
 		delete(m.unsaved, file)

@@ -12,8 +12,8 @@
 //   - Names, formats and permissions stay compatible with released agents, in both directions.
 //   - A [Dir] calls only parse functions while it holds its mutex, so callers may hold their locks.
 //
-// Packages farm and acme hand their state over in memory, and schedule their own writes. The event
-// log appends to its file.
+// Packages farm and acme hand their state over in memory, and schedule their own calls of
+// [WriteFile] and [WritePrivateFile]. The event log appends to its file.
 package statedir
 
 import (

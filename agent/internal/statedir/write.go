@@ -41,6 +41,16 @@ func writeAtomic(path string, text []byte) error {
 	return renameio.WriteFile(path, text, 0o640, renameio.WithTempDir(filepath.Dir(path)))
 }
 
+// WritePrivateFile atomically replaces the named file below root, and creates its directories. Only
+// the agent's user can read them. It leaves the reserve alone, which certificates could use up.
+func WritePrivateFile(root, name string, text []byte) error {
+	path := filepath.Join(root, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return renameio.WriteFile(path, text, 0o600, renameio.WithTempDir(root))
+}
+
 // reserve creates or refills the reserve file in dir, as far as space allows.
 func reserve(dir string) {
 	reserveMu.Lock()
