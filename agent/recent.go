@@ -161,7 +161,7 @@ func describeCallError(err error, n *node.Node, isSilent bool) string {
 		return "silent"
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timed out after " + peerCallTimeout.String()
-	case isUnknownMessage(err):
+	case errors.Is(err, channel.ErrUnknownType):
 		return "its version of backhand is too old for this command: upgrade it"
 	}
 	return node.Printable(err.Error())

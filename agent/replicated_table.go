@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -106,11 +105,6 @@ func (t *sharedTable) callPeer(ctx context.Context, id node.ID, m replicated.Mes
 // isCallable reports whether an agent listens on the node's address.
 func isCallable(n *node.Node) bool { return !n.Direct && !n.Untrusted }
 
-// isUnknownMessage reports whether a call failed because the peer lacks its message type.
-func isUnknownMessage(err error) bool {
-	return err != nil && strings.HasSuffix(err.Error(), ": upgrade it")
-}
-
 // catchUp fetches the entries of a peer. It precedes the first client, so that a load balancer that
 // was away does not act on outdated entries.
 func (t *sharedTable) catchUp(ctx context.Context) {
@@ -139,7 +133,7 @@ func (t *sharedTable) syncWithAnyPeer(ctx context.Context) (peer node.ID, more b
 				hasMore, err := t.Sync(ctx, n.ID)
 				mu.Lock()
 				defer mu.Unlock()
-				tooOld[n.ID], isDone = isUnknownMessage(err), isDone || err == nil
+				tooOld[n.ID], isDone = errors.Is(err, channel.ErrUnknownType), isDone || err == nil
 				if hasMore {
 					peer, more = n.ID, true
 				}
@@ -211,7 +205,7 @@ func (a *Agent) sendTableCommand(ctx context.Context, n *node.Node, command stri
 	}
 	for tries := 1; ; tries++ { // the peer may be restarting or upgrading
 		err = a.channel.Call(ctx, n, command, in, out)
-		isFinal := err == nil || errors.Is(err, channel.ErrNoKeys) || isUnknownMessage(err)
+		isFinal := err == nil || errors.Is(err, channel.ErrNoKeys) || errors.Is(err, channel.ErrUnknownType)
 		if isFinal || tries == 3 || !component.Sleep(ctx, tableRetryInterval) {
 			break
 		}
@@ -224,7 +218,7 @@ func (a *Agent) sendTableCommand(ctx context.Context, n *node.Node, command stri
 		return errors.New("stopped; it catches up when it returns")
 	case isSilent:
 		return errors.New("silent; it catches up when it returns")
-	case isUnknownMessage(err):
+	case errors.Is(err, channel.ErrUnknownType):
 		return errors.New("its version of backhand is too old for " + command + "s: upgrade it")
 	}
 	return err

@@ -50,6 +50,12 @@ const (
 var ErrNoKeys = errors.New(`messages between agents require enforced keys: ` +
 	`set gossip.keys and key_mode = "enforce"`)
 
+// ErrUnknownType matches the [RemoteError] of a node that has no handler for the message type.
+var ErrUnknownType = errors.New("the remote agent does not support the message type")
+
+// unknownTypeSuffix ends the text of that error in all releases. It is part of the protocol.
+const unknownTypeSuffix = ": upgrade it"
+
 // Keys provides the cluster keys; see wire.Keyring.
 type Keys interface {
 	Sealing() uint8

@@ -173,3 +173,16 @@ func FuzzMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestUnknownTypeIsRecognized(t *testing.T) {
+	p := newPair(t)
+	for kind, want := range map[string]bool{"future": true, "other": false} {
+		p.kind = kind
+		if _, err := p.ask(t); errors.Is(err, ErrUnknownType) != want {
+			t.Errorf("type %s: %v matches ErrUnknownType: %v", kind, err, !want)
+		}
+	}
+	if !errors.Is(RemoteError(`it knows no message "ban": upgrade it`), ErrUnknownType) {
+		t.Error("the text of release 1.1 is not recognized")
+	}
+}

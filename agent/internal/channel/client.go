@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 
 	"backhand/gossip/node"
 )
@@ -20,6 +21,12 @@ type RemoteError string
 
 // Error returns the text.
 func (r RemoteError) Error() string { return string(r) }
+
+// Is reports whether r stands for target, which can be [ErrUnknownType]. The protocol has no error
+// codes, so this is the one place that interprets a text.
+func (r RemoteError) Is(target error) bool {
+	return target == ErrUnknownType && strings.HasSuffix(string(r), unknownTypeSuffix)
+}
 
 // Call sends a message of the given type and decodes the response into out, unless out is nil.
 // After an error other than a [RemoteError], the node may still have executed the call.

@@ -83,7 +83,7 @@ func (c *Channel) dispatch(text []byte, source netip.Addr) ([]byte, error) {
 		return nil, fmt.Errorf("the message came from %v but this node announces %v: "+
 			"NAT between agents is not supported", source, from.Addr.Addr())
 	case c.handlers[kind] == nil:
-		return nil, fmt.Errorf("the remote agent does not support message type %q: upgrade it", kind)
+		return nil, fmt.Errorf("the remote agent does not support message type %q%s", kind, unknownTypeSuffix)
 	}
 	out, err := c.handlers[kind](from, text[bodyAt:])
 	if err != nil {
