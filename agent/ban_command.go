@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -94,20 +93,6 @@ func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err
 func (c *Client) Bans(ctx context.Context) (all []Ban, err error) {
 	err = c.call(ctx, http.MethodGet, "/bans", nil, &all)
 	return all, err
-}
-
-func (b *banList) serveCommand(w http.ResponseWriter, r *http.Request) {
-	var c BanCommand
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&c); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	report, err := b.execute(r.Context(), c)
-	if err != nil {
-		http.Error(w, node.Printable(err.Error()), http.StatusConflict)
-		return
-	}
-	writeJSON(w, report)
 }
 
 func (b *banList) execute(ctx context.Context, c BanCommand) (report BanReport, err error) {
@@ -232,7 +217,7 @@ func (b *banList) find(key string) *Ban {
 	return nil
 }
 
-func (b *banList) serveList(w http.ResponseWriter, _ *http.Request) {
+func (b *banList) list() []*Ban {
 	b.refreshProtected()
 	var networks []netip.Prefix
 	for _, c := range banChanges(slices.Concat(b.local.List(time.Now()), b.shared.List(time.Now()))) {
@@ -245,5 +230,5 @@ func (b *banList) serveList(w http.ResponseWriter, _ *http.Request) {
 			all = append(all, ban)
 		}
 	}
-	writeJSON(w, all)
+	return all
 }

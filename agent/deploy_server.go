@@ -2,10 +2,9 @@ package agent
 
 import (
 	"cmp"
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -54,11 +53,11 @@ var (
 
 func (d *deployer) serveAttachment(w http.ResponseWriter, r *http.Request) {
 	var q deployAttachment
-	if !readDeployRequest(w, r, &q) {
+	if !readJSON(w, r, &q) {
 		return
 	}
 	if err := d.attach(q); err != nil {
-		writeDeployError(w, err)
+		writeError(w, markTransient(err))
 		return
 	}
 	_ = http.NewResponseController(w).Flush() // a failure cancels the context
@@ -125,17 +124,9 @@ func (d *deployer) checkSaved() error {
 	return nil
 }
 
-func (d *deployer) serveProgress(w http.ResponseWriter, r *http.Request) {
-	var q deployPoll
-	if !readDeployRequest(w, r, &q) {
-		return
-	}
+func (d *deployer) answerPoll(_ context.Context, q deployPoll) (deployProgress, error) {
 	progress, err := d.poll(q)
-	if err != nil {
-		writeDeployError(w, err)
-		return
-	}
-	writeJSON(w, progress)
+	return progress, markTransient(err)
 }
 
 // poll applies the command's report. The step becomes Running only here, so that a command that
@@ -167,23 +158,10 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	}, nil
 }
 
-func readDeployRequest[T deployAttachment | deployPoll](w http.ResponseWriter, r *http.Request, q *T) bool {
-	// The server notices a closed connection only after the end of the body.
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 64<<10))
-	if err == nil {
-		err = json.Unmarshal(body, q)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-	}
-	return err == nil
-}
-
-// writeDeployError responds with 503 if the command should try again, and otherwise with 409.
-func writeDeployError(w http.ResponseWriter, err error) {
-	code := http.StatusConflict
+// markTransient gives the status 503 to an error after which the command should try again.
+func markTransient(err error) error {
 	if errors.Is(err, errUpgrading) || errors.Is(err, errStopping) || errors.Is(err, errDeploymentEnding) {
-		code = http.StatusServiceUnavailable
+		return statusError{err, http.StatusServiceUnavailable}
 	}
-	http.Error(w, node.Printable(err.Error()), code)
+	return err
 }

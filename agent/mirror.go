@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -40,19 +39,13 @@ type mirrorRequest struct {
 	To []string `json:"to"`
 }
 
-// serveMirror handles [Client.MirrorNow].
-func (a *Agent) serveMirror(w http.ResponseWriter, r *http.Request) {
-	var req mirrorRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&req); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
+// mirrorNow handles [Client.MirrorNow].
+func (a *Agent) mirrorNow(ctx context.Context, req mirrorRequest) ([]Mirrored, error) {
 	targets, err := mirrorTargets(a.config.Load().Mirror, req.To)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
+		return nil, statusError{err, http.StatusBadRequest}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), manualMirrorTimeout)
+	ctx, cancel := context.WithTimeout(ctx, manualMirrorTimeout)
 	defer cancel()
 	updates, _ := a.farmStore.Said(0)
 	done := make([]Mirrored, len(targets))
@@ -61,7 +54,7 @@ func (a *Agent) serveMirror(w http.ResponseWriter, r *http.Request) {
 		wg.Go(func() { done[i] = syncMirror(ctx, conf, a.mirrors, updates) })
 	}
 	wg.Wait()
-	writeJSON(w, done)
+	return done, nil
 }
 
 // mirrorTargets returns the targets for urls, with their configured settings where they have any.

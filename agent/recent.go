@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -91,24 +90,14 @@ func (r *recentRequests) answerTop(q TopQuery) (recent.TopAnswer, error) {
 	return redact(r.agent.config.Load(), recorder.Top(q, time.Now())), nil
 }
 
-func (r *recentRequests) serveErrors(w http.ResponseWriter, req *http.Request) {
-	var q ErrorQuery
-	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&q); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
+func (r *recentRequests) collectErrors(ctx context.Context, q ErrorQuery) (ErrorReport, error) {
 	q = q.Scrubbed()
-	replies := collectReplies(req.Context(), r.agent, errorsMessage, q, r.answerErrors)
-	writeJSON(w, recent.MergeFailures(q, replies, time.Now()))
+	replies := collectReplies(ctx, r.agent, errorsMessage, q, r.answerErrors)
+	return recent.MergeFailures(q, replies, time.Now()), nil
 }
 
-func (r *recentRequests) serveTop(w http.ResponseWriter, req *http.Request) {
-	var q TopQuery
-	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&q); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	writeJSON(w, recent.MergeTop(q, collectReplies(req.Context(), r.agent, topMessage, q, r.answerTop)))
+func (r *recentRequests) collectTop(ctx context.Context, q TopQuery) (TopReport, error) {
+	return recent.MergeTop(q, collectReplies(ctx, r.agent, topMessage, q, r.answerTop)), nil
 }
 
 // collectReplies sends q to all agents that handle requests, and returns their replies by name.

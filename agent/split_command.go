@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -158,20 +157,6 @@ type splitResponse struct {
 	node *node.Node
 	splitAnswer
 	err error
-}
-
-func (a *Agent) serveSplit(w http.ResponseWriter, r *http.Request) {
-	var c SplitCommand
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&c); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	reports, err := a.splits.execute(r.Context(), c)
-	if err != nil {
-		http.Error(w, node.Printable(err.Error()), http.StatusConflict)
-		return
-	}
-	writeJSON(w, reports)
 }
 
 // execute first asks all agents, in order to validate the command against their files and to learn

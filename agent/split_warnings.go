@@ -19,8 +19,8 @@ type splitState struct {
 	Entries splitEntries    `json:"entries"`
 }
 
-func (s *splitOverrides) serveState(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, splitState{s.copyRoutes(), s.entries()})
+func (s *splitOverrides) currentState() splitState {
+	return splitState{s.copyRoutes(), s.entries()}
 }
 
 // splitWarnings describes the overrides that reloading cfg would end or apply to another route.

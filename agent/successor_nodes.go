@@ -17,15 +17,15 @@ type agedNode struct {
 	Age  time.Duration
 }
 
-// serveNodes responds with the nodes that have an agent, including this one.
-func (a *Agent) serveNodes(w http.ResponseWriter, _ *http.Request) {
+// agedNodes returns the nodes that have an agent, including this one.
+func (a *Agent) agedNodes() []agedNode {
 	var all []agedNode
 	for _, n := range a.snapshot.Load().Nodes {
 		if !n.Untrusted {
 			all = append(all, agedNode{n, time.Since(n.Heard)})
 		}
 	}
-	writeJSON(w, all)
+	return all
 }
 
 // copySuccessorNodes makes further snapshots use the nodes of the new process. After an error, as
