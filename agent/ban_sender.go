@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/bans"
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
@@ -64,8 +64,7 @@ type missedMessages struct {
 }
 
 func newBanSender(b *banList) *banSender {
-	channel.Handle(b.agent.channel, banMessage, allowAnyNode,
-		func(_ *node.Node, u banUpdate) (banReceipt, error) { return b.receive(u) })
+	cluster.Handle(b.agent.peers, banMessage, b.receive)
 	return &banSender{
 		list: b, wake: make(chan struct{}, 1), queued: map[string]bool{}, missed: map[node.ID]missedMessages{},
 		confirmed: bans.Allowance{Burst: confirmedBanBurst, Every: confirmedBanInterval},
@@ -149,17 +148,25 @@ func (s *banSender) takeBatch() (keys []string) {
 // send sends the shared entries of the keys to all peers, merges any newer ones from their
 // responses, and returns the results sorted by name. isOutdated is set if a peer had a newer one.
 func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, isOutdated bool) {
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
-	defer cancel()
 	var update banUpdate
 	for _, key := range keys {
 		if e, exists := s.list.shared.Get(key); exists {
 			update.Changes = append(update.Changes, e.Record(time.Now()))
 		}
 	}
-	for r := range askPeers(s.list.agent, func(n *node.Node) banResponse { return s.sendTo(ctx, n, update) }) {
-		_ = s.list.shared.Merge(r.Newer...) // after an error, notes cause an exchange
-		hosts, isOutdated = append(hosts, r.describe()), isOutdated || len(r.Newer) > 0
+	var asked []*node.Node
+	for _, n := range s.list.agent.peers.Callable() {
+		if s.skips(n) {
+			hosts = append(hosts, describeReply(cluster.Reply[banReceipt]{Node: n, Err: errSkipped}))
+		} else {
+			asked = append(asked, n)
+		}
+	}
+	q := cluster.Question[banUpdate]{Type: banMessage, Body: update, Retry: true}
+	for r := range cluster.Ask[banReceipt](ctx, s.list.agent.peers, asked, q) {
+		s.recordAnswer(r.Node, r.Err == nil || r.Elapsed < cluster.RetryInterval)
+		_ = s.list.shared.Merge(r.Answer.Newer...) // after an error, notes cause an exchange
+		hosts, isOutdated = append(hosts, describeReply(r)), isOutdated || len(r.Answer.Newer) > 0
 	}
 	slices.SortFunc(hosts, func(a, b BanHost) int { return strings.Compare(a.Name, b.Name) })
 	s.mu.Lock()
@@ -168,31 +175,16 @@ func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, i
 	return hosts, isOutdated
 }
 
-// banResponse is the receipt of one peer, or the reason why there is none.
-type banResponse struct {
-	node *node.Node
-	banReceipt
-	err error
-}
+var errSkipped = errors.New("no answer to the last messages; it catches up when it returns")
 
-func (s *banSender) sendTo(ctx context.Context, n *node.Node, update banUpdate) banResponse {
-	if s.skips(n) {
-		return banResponse{node: n, err: errors.New("no answer to the last messages; it catches up when it returns")}
-	}
-	r, began := banResponse{node: n}, time.Now()
-	r.err = s.list.agent.sendTableCommand(ctx, n, banMessage, update, &r.banReceipt)
-	s.recordAnswer(n, r.err == nil || time.Since(began) < tableRetryInterval)
-	return r
-}
-
-func (r banResponse) describe() BanHost {
-	h := BanHost{Name: r.node.Name, IsLoadBalancer: r.IsLoadBalancer, Exempt: r.Exempt}
+func describeReply(r cluster.Reply[banReceipt]) BanHost {
+	h := BanHost{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
 	switch {
-	case r.err != nil:
-		h.IsLoadBalancer, h.Problem = mayBeLoadBalancer(r.node), r.err.Error()
-	case !r.Obeys:
+	case r.Err != nil:
+		h.IsLoadBalancer, h.Problem = cluster.MayBeLoadBalancer(r.Node), explainTableError(banMessage, r.Err).Error()
+	case !r.Answer.Obeys:
 		h.Problem = `its node.obey does not list "ban" and "unban"`
-	case len(r.Newer) > 0:
+	case len(r.Answer.Newer) > 0:
 		h.Problem = "it has a later change from another host"
 	}
 	return h

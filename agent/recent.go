@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/recent"
 	"backhand/gossip/node"
@@ -58,10 +58,8 @@ type recentRequests struct {
 // initRecent registers the handlers for other agents.
 func (a *Agent) initRecent() {
 	a.recent.agent = a
-	channel.Handle(a.channel, errorsMessage, allowAnyNode,
-		func(_ *node.Node, q ErrorQuery) (recent.FailureAnswer, error) { return a.recent.answerErrors(q) })
-	channel.Handle(a.channel, topMessage, allowAnyNode,
-		func(_ *node.Node, q TopQuery) (recent.TopAnswer, error) { return a.recent.answerTop(q) })
+	cluster.Handle(a.peers, errorsMessage, a.recent.answerErrors)
+	cluster.Handle(a.peers, topMessage, a.recent.answerTop)
 }
 
 func (r *recentRequests) Prepare(_, cfg *config.Config) (component.Change, error) {
@@ -105,27 +103,13 @@ func (r *recentRequests) collectTop(ctx context.Context, q TopQuery) (TopReport,
 func collectReplies[Q, A any](
 	ctx context.Context, a *Agent, message string, q Q, answerLocally func(Q) (A, error),
 ) []recent.Reply[A] {
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
-	defer cancel()
-	results := askPeers(a, func(n *node.Node) (r recent.Reply[A]) {
-		ctx, isSilent := ctx, !isAlive(a.snapshot.Load(), n, time.Now())
-		if isSilent { // only its beats may be lost
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, silentPeerTimeout)
-			defer cancel()
-		}
-		var answer A // a failed call may fill it in part
-		if err := a.channel.Call(ctx, n, message, q, &answer); err != nil {
-			r.Problem = describeCallError(err, n, isSilent)
-		} else {
-			r.Answer = answer
-		}
-		r.Name, r.Received, r.IsFront = node.Printable(n.Name), time.Now(), mayBeLoadBalancer(n)
-		return r
-	})
 	var replies []recent.Reply[A]
-	for r := range results {
-		replies = append(replies, r)
+	for r := range cluster.Ask[A](ctx, a.peers, a.peers.Callable(), cluster.Question[Q]{Type: message, Body: q}) {
+		reply := recent.Reply[A]{Answer: r.Answer, Received: time.Now(), IsFront: cluster.MayBeLoadBalancer(r.Node)}
+		if reply.Name = node.Printable(r.Node.Name); r.Err != nil {
+			reply.Problem = describeCallError(r.Err)
+		}
+		replies = append(replies, reply)
 	}
 	if !a.opt.Announce {
 		answer, err := answerLocally(q)
@@ -140,17 +124,13 @@ func collectReplies[Q, A any](
 }
 
 // describeCallError says why a peer did not answer.
-func describeCallError(err error, n *node.Node, isSilent bool) string {
+func describeCallError(err error) string {
 	switch {
-	case errors.Is(err, channel.ErrNoKeys):
+	case errors.Is(err, cluster.ErrNoKeys):
 		return "keys are not enforced here, so only this host's data is shown; see backhand keygen"
-	case n.State == node.Leaving:
-		return "stopped"
-	case isSilent:
-		return "silent"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "timed out after " + peerCallTimeout.String()
-	case errors.Is(err, channel.ErrUnknownType):
+		return "timed out after " + cluster.DefaultTimeout.String()
+	case errors.Is(err, cluster.ErrTooOld):
 		return "its version of backhand is too old for this command: upgrade it"
 	}
 	return node.Printable(err.Error())

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 
 	"backhand/agent/internal/channel"
-	"backhand/gossip/node"
 )
 
 // wantErrors queries the recent errors and checks the summary of the report.
@@ -116,7 +115,7 @@ func TestDescribeCallError(t *testing.T) {
 		channel.RemoteError(`the remote agent does not support message type "errors": upgrade it`): "too old",
 		channel.RemoteError("a\x1b[2J"):                                                            "a\uFFFD[2J",
 	} {
-		if got := describeCallError(err, &node.Node{}, false); !strings.Contains(got, want) {
+		if got := describeCallError(err); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q, want %q", err, got, want)
 		}
 	}

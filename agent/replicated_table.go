@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/statedir"
@@ -20,19 +20,13 @@ import (
 const (
 	// A starting load balancer asks a few peers at a time for their entries. It waits longer for a
 	// table that needs several messages.
-	catchUpPeers       = 4
-	catchUpTimeout     = time.Second
-	largeTableTimeout  = 5 * time.Second
-	tableRetryInterval = 100 * time.Millisecond
+	catchUpPeers      = 4
+	catchUpTimeout    = time.Second
+	largeTableTimeout = 5 * time.Second
 
 	// tableSyncGrace is how long exchanges must fail before that is a finding.
 	tableSyncGrace  = 10 * time.Second
 	tableSyncRemedy = "enforce keys on both hosts, and let them connect to each other's node.address"
-
-	// Limits for sending a command to all peers.
-	maxConcurrentPeerCalls = 64
-	peerCallTimeout        = 3 * time.Second
-	silentPeerTimeout      = 500 * time.Millisecond
 )
 
 // sharedTable connects a replicated table to the state directory, gossip and the channel.
@@ -74,13 +68,10 @@ func (a *Agent) openSharedTable(name string, cfg replicated.Config) *sharedTable
 		}
 	}
 	t.Table = a.openTable(name, cfg)
-	channel.Handle(a.channel, name, allowAnyNode,
-		func(_ *node.Node, m replicated.Message) (replicated.Message, error) { return t.Serve(m) })
+	cluster.Handle(a.peers, name, t.Serve)
 	a.tables = append(a.tables, t)
 	return t
 }
-
-func allowAnyNode(*node.Node) error { return nil }
 
 // hearTableNote passes a note to all tables, each of which ignores those of the others.
 func (a *Agent) hearTableNote(from node.ID, note []byte) (err error) {
@@ -95,15 +86,12 @@ var errNotCallable = errors.New("the node cannot be called")
 
 func (t *sharedTable) callPeer(ctx context.Context, id node.ID, m replicated.Message) (response replicated.Message, err error) {
 	n := t.agent.nodeByID(id)
-	if n == nil || !isCallable(n) {
+	if n == nil || !cluster.IsCallable(n) {
 		return response, errNotCallable
 	}
 	err = t.agent.channel.Call(ctx, n, t.name, m, &response)
 	return response, err
 }
-
-// isCallable reports whether an agent listens on the node's address.
-func isCallable(n *node.Node) bool { return !n.Direct && !n.Untrusted }
 
 // catchUp fetches the entries of a peer. It precedes the first client, so that a load balancer that
 // was away does not act on outdated entries.
@@ -123,7 +111,7 @@ func (t *sharedTable) syncWithAnyPeer(ctx context.Context) (peer node.ID, more b
 	defer cancel()
 	for a.channel.Enabled() {
 		snap, now := a.snapshot.Load(), time.Now()
-		peers := a.gossip.Matching(func(n *node.Node) bool { return isCallable(n) && isAlive(snap, n, now) && !tooOld[n.ID] })
+		peers := a.gossip.Matching(func(n *node.Node) bool { return cluster.IsCallable(n) && isAlive(snap, n, now) && !tooOld[n.ID] })
 		rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 		var wg sync.WaitGroup
 		var mu sync.Mutex
@@ -133,13 +121,13 @@ func (t *sharedTable) syncWithAnyPeer(ctx context.Context) (peer node.ID, more b
 				hasMore, err := t.Sync(ctx, n.ID)
 				mu.Lock()
 				defer mu.Unlock()
-				tooOld[n.ID], isDone = errors.Is(err, channel.ErrUnknownType), isDone || err == nil
+				tooOld[n.ID], isDone = errors.Is(err, cluster.ErrTooOld), isDone || err == nil
 				if hasMore {
 					peer, more = n.ID, true
 				}
 			})
 		}
-		if wg.Wait(); isDone || !component.Sleep(ctx, tableRetryInterval) {
+		if wg.Wait(); isDone || !component.Sleep(ctx, cluster.RetryInterval) {
 			break
 		}
 	}
@@ -173,52 +161,15 @@ func (t *sharedTable) lastingFailure(now time.Time) *tableSyncFailure {
 	return nil
 }
 
-// askPeers calls ask for every callable peer, the busiest load balancers first. The channel yields
-// the results as they arrive, and is closed after the last.
-func askPeers[T any](a *Agent, ask func(*node.Node) T) <-chan T {
-	peers := a.gossip.Matching(isCallable)
-	slices.SortFunc(peers, func(a, b *node.Node) int { return cmp.Compare(b.Stats.Dispatched, a.Stats.Dispatched) })
-	results, slots := make(chan T, len(peers)), make(chan struct{}, maxConcurrentPeerCalls)
-	go func() {
-		var wg sync.WaitGroup
-		for _, n := range peers {
-			slots <- struct{}{}
-			wg.Go(func() {
-				results <- ask(n)
-				<-slots
-			})
-		}
-		wg.Wait()
-		close(results)
-	}()
-	return results
-}
-
-// sendTableCommand calls a peer, and words the error for the operator. It calls a silent peer too,
-// because only its beats may be lost. The message type is the name of the command.
-func (a *Agent) sendTableCommand(ctx context.Context, n *node.Node, command string, in, out any) (err error) {
-	isSilent := !isAlive(a.snapshot.Load(), n, time.Now())
-	if isSilent {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, silentPeerTimeout)
-		defer cancel()
-	}
-	for tries := 1; ; tries++ { // the peer may be restarting or upgrading
-		err = a.channel.Call(ctx, n, command, in, out)
-		isFinal := err == nil || errors.Is(err, channel.ErrNoKeys) || errors.Is(err, channel.ErrUnknownType)
-		if isFinal || tries == 3 || !component.Sleep(ctx, tableRetryInterval) {
-			break
-		}
-	}
+// explainTableError words the error of a reply, which may be nil, for the operator. command is the
+// name of a command that changes a table.
+func explainTableError(command string, err error) error {
 	switch {
-	case err == nil:
-	case errors.Is(err, channel.ErrNoKeys):
+	case errors.Is(err, cluster.ErrNoKeys):
 		return errors.New("keys are not enforced, so run the command on that host too")
-	case n.State == node.Leaving:
-		return errors.New("stopped; it catches up when it returns")
-	case isSilent:
-		return errors.New("silent; it catches up when it returns")
-	case errors.Is(err, channel.ErrUnknownType):
+	case errors.Is(err, cluster.ErrStopped), errors.Is(err, cluster.ErrSilent):
+		return fmt.Errorf("%w; it catches up when it returns", err)
+	case errors.Is(err, cluster.ErrTooOld):
 		return errors.New("its version of backhand is too old for " + command + "s: upgrade it")
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
@@ -249,18 +250,16 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 // isEnough, which may be nil, holds for a response, the others have until splitCheckWait.
 func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
 	a, soon := s.agent, time.Now().Add(splitCheckWait)
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	own := splitResponse{node: &node.Node{ID: a.state.id, Name: a.config.Load().Node.Name}}
-	own.splitAnswer, own.err = s.answer(q)
+	own := cluster.Reply[splitAnswer]{Node: &node.Node{ID: a.state.id, Name: a.config.Load().Node.Name}}
+	own.Answer, own.Err = s.answer(q)
 	var all []splitResponse
 	var entries []replicated.Record
-	results := askPeers(a, func(n *node.Node) splitResponse {
-		r := splitResponse{node: n}
-		r.err = a.sendTableCommand(ctx, n, splitMessage, q, &r.splitAnswer)
-		return r
-	})
-	for r, ok := own, true; ok; r, ok = <-results {
+	replies := cluster.Ask[splitAnswer](ctx, a.peers, a.peers.Callable(),
+		cluster.Question[splitQuery]{Type: splitMessage, Body: q, Retry: true})
+	for reply, ok := own, true; ok; reply, ok = <-replies {
+		r := splitResponse{reply.Node, reply.Answer, explainTableError(splitMessage, reply.Err)}
 		if isEnough != nil && isEnough(r) {
 			isEnough = nil
 			defer time.AfterFunc(time.Until(soon), cancel).Stop()

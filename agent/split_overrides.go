@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/statedir"
@@ -52,8 +52,7 @@ func (a *Agent) initSplits() {
 	})
 	s.loadRoutes()
 	s.publish()
-	channel.Handle(a.channel, splitMessage, allowAnyNode,
-		func(_ *node.Node, q splitQuery) (splitAnswer, error) { return s.answer(q) })
+	cluster.Handle(a.peers, splitMessage, s.answer)
 	a.splits = s
 }
 

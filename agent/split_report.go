@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -58,7 +59,7 @@ func (s *splitOverrides) buildReports(route string, responses []splitResponse) (
 		for _, r := range responses {
 			isRouted := func(side SplitSideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
 			switch {
-			case r.err != nil && !mayBeLoadBalancer(r.node):
+			case r.err != nil && !cluster.MayBeLoadBalancer(r.node):
 				report.Unreached = append(report.Unreached, r.node.Name)
 			case r.err != nil:
 				report.Nodes = append(report.Nodes, SplitNode{Name: r.node.Name, Problem: r.err.Error()})
@@ -69,14 +70,6 @@ func (s *splitOverrides) buildReports(route string, responses []splitResponse) (
 		all = append(all, report)
 	}
 	return all
-}
-
-// mayBeLoadBalancer reports whether a node serves no farm itself, or passes requests to others.
-func mayBeLoadBalancer(n *node.Node) bool {
-	isOtherFarm := func(d node.AccessDigest) bool {
-		return !slices.ContainsFunc(n.Services, func(s node.Service) bool { return node.FarmHash(s.Farm) == d.Farm })
-	}
-	return len(n.Services) == 0 || n.Stats.Dispatched > 0 || slices.ContainsFunc(n.Access, isOtherFarm)
 }
 
 func describeSplitNode(route string, latest replicated.Entry, r splitResponse) SplitNode {

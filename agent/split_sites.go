@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"backhand/agent/internal/cluster"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
@@ -34,7 +35,7 @@ func checkOtherSites(route string, shares, stored proxy.Split, self node.ID, res
 		return nil
 	}
 	for _, r := range responses {
-		if r.err != nil && mayBeLoadBalancer(r.node) {
+		if r.err != nil && cluster.MayBeLoadBalancer(r.node) {
 			return fmt.Errorf("nothing was changed, because route %q has shares for other farms (%v), "+
 				"and %s, which may use them, did not answer: %s", route, stored, r.node.Name, remedy)
 		}
