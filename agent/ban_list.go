@@ -12,6 +12,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/bans"
+	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/upgrade"
@@ -44,7 +45,7 @@ const (
 type banList struct {
 	component.Base
 	agent    *Agent
-	shared   *sharedTable
+	shared   *cluster.SharedTable
 	local    *replicated.Table // empty while the shared table is enforced
 	sender   *banSender
 	reporter *banReporter
@@ -63,9 +64,9 @@ func (a *Agent) initBans() {
 	b := &banList{agent: a, reporter: newBanReporter(a.log, a.metrics.History().Add)}
 	cfg := replicated.Config{ID: bansTableID, MaxEntries: maxBans, MaxEntrySize: maxBanEntrySize, SaveInterval: banSaveInterval}
 	cfg.Changed = func(changed []replicated.Entry) { b.applyChanges(b.local, changed) }
-	b.local = a.openTable(localBansFile, cfg)
+	b.local = a.tables.Open(localBansFile, cfg)
 	cfg.Changed = func(changed []replicated.Entry) { b.applyChanges(b.shared.Table, changed) }
-	b.shared = a.openSharedTable(bansFile, cfg)
+	b.shared = a.tables.OpenShared(bansFile, cfg)
 	b.sender = newBanSender(b)
 	b.set.Store(&bans.Set{})
 	b.protected.Store(&bans.Protected{})
@@ -86,8 +87,8 @@ func (b *banList) Prepare(old, _ *config.Config) (component.Change, error) {
 		b.commandMu.Lock()
 		b.selectTable()
 		b.commandMu.Unlock()
-		if old == nil && a.handover == nil && a.obeysBans() && !a.opt.Announce {
-			b.shared.catchUp(a.runCtx)
+		if old == nil && a.obeysBans() && !a.opt.Announce {
+			b.shared.CatchUp()
 		}
 	}}, nil
 }
@@ -201,7 +202,7 @@ func (b *banList) Repair(*component.Group) {
 func (b *banList) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { b.sender.sendBatches(ctx) })
-	b.shared.replicate(ctx)
+	b.shared.Replicate(ctx)
 	wg.Wait()
 	b.commandMu.Lock()
 	defer b.commandMu.Unlock()
@@ -227,9 +228,7 @@ func (b *banList) AddStatus(info *status.Info, now time.Time) {
 		info.Findings = append(info.Findings, newFinding(findingBan,
 			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy))
 	}
-	if f := b.shared.lastingFailure(now); f != nil && b.agent.obeysBans() && !b.agent.opt.Announce {
-		info.Findings = append(info.Findings, component.NewFinding(findingBan,
-			fmt.Sprintf("%s has other bans, and they cannot be exchanged: %v", f.peer, f.err),
-			tableSyncRemedy, f.first))
+	if b.agent.obeysBans() && !b.agent.opt.Announce {
+		info.Findings = append(info.Findings, b.shared.Findings(findingBan, "bans", now)...)
 	}
 }

@@ -181,7 +181,7 @@ func describeReply(r cluster.Reply[banReceipt]) BanHost {
 	h := BanHost{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
 	switch {
 	case r.Err != nil:
-		h.IsLoadBalancer, h.Problem = cluster.MayBeLoadBalancer(r.Node), explainTableError(banMessage, r.Err).Error()
+		h.IsLoadBalancer, h.Problem = cluster.MayBeLoadBalancer(r.Node), cluster.ExplainTableError(banMessage, r.Err).Error()
 	case !r.Answer.Obeys:
 		h.Problem = `its node.obey does not list "ban" and "unban"`
 	case len(r.Answer.Newer) > 0:

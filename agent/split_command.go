@@ -259,7 +259,7 @@ func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func
 	replies := cluster.Ask[splitAnswer](ctx, a.peers, a.peers.Callable(),
 		cluster.Question[splitQuery]{Type: splitMessage, Body: q, Retry: true})
 	for reply, ok := own, true; ok; reply, ok = <-replies {
-		r := splitResponse{reply.Node, reply.Answer, explainTableError(splitMessage, reply.Err)}
+		r := splitResponse{reply.Node, reply.Answer, cluster.ExplainTableError(splitMessage, reply.Err)}
 		if isEnough != nil && isEnough(r) {
 			isEnough = nil
 			defer time.AfterFunc(time.Until(soon), cancel).Stop()

@@ -35,7 +35,7 @@ const (
 type splitOverrides struct {
 	component.Base
 	agent   *Agent
-	table   *sharedTable
+	table   *cluster.SharedTable
 	byRoute atomic.Pointer[map[string]*proxy.SplitOverride]
 
 	mu          sync.Mutex // guards the fields below; follows the table's lock
@@ -47,7 +47,7 @@ type splitOverrides struct {
 // initSplits loads the overrides and registers the handlers for other agents.
 func (a *Agent) initSplits() {
 	s := &splitOverrides{agent: a}
-	s.table = a.openSharedTable(splitsFile, replicated.Config{
+	s.table = a.tables.OpenShared(splitsFile, replicated.Config{
 		ID: splitsTableID, MaxEntries: maxSplitOverrides, Changed: s.applyChanges,
 	})
 	s.loadRoutes()
@@ -228,8 +228,8 @@ func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, err
 			s.reportMaskedChanges(old, cfg)
 			return
 		}
-		if s.agent.handover == nil && len(splitRoutes(cfg)) > 0 {
-			s.table.catchUp(s.agent.runCtx)
+		if len(splitRoutes(cfg)) > 0 {
+			s.table.CatchUp()
 		}
 		s.trackRoutes(cfg)
 	}}, nil
@@ -250,7 +250,7 @@ func (s *splitOverrides) reportMaskedChanges(old, cfg *config.Config) {
 	}
 }
 
-func (s *splitOverrides) Run(ctx context.Context) { s.table.replicate(ctx) }
+func (s *splitOverrides) Run(ctx context.Context) { s.table.Replicate(ctx) }
 
 // AddStatus reports the overrides that this load balancer cannot apply or may have missed.
 func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
@@ -265,11 +265,8 @@ func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
 					"shares are for another site, give this route a name of its own"))
 		}
 	}
-	if f := s.table.lastingFailure(now); f != nil && len(routes) > 0 {
-		info.Findings = append(info.Findings, component.NewFinding(findingSplit,
-			fmt.Sprintf("%s has other shares from backhand split, and they cannot be exchanged: %v",
-				f.peer, f.err),
-			tableSyncRemedy, f.first))
+	if len(routes) > 0 {
+		info.Findings = append(info.Findings, s.table.Findings(findingSplit, "shares from backhand split", now)...)
 	}
 }
 
