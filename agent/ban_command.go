@@ -164,11 +164,11 @@ func (b *banList) store(key string, c BanCommand) (changed bool, err error) {
 	if tables[0] == b.local && b.agent.channel.Enabled() {
 		tables = append(tables, b.shared.Table)
 	}
-	value, lifetime := banValuePrefix+truncatePrintable(c.Reason, maxBanReason), c.For
+	value, lifetime := banValuePrefix+component.TruncatePrintable(c.Reason, maxBanReason), c.For
 	if c.Forever {
 		lifetime = 0
 	}
-	by, now := formatActor(c.User, b.agent.config.Load().Node.Name), time.Now()
+	by, now := component.FormatActor(c.User, b.agent.config.Load().Node.Name), time.Now()
 	for _, table := range tables {
 		old, _ := table.Get(key)
 		isSet := old.IsSet(now)

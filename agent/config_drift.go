@@ -141,7 +141,7 @@ func versionDriftFindings(s *node.Snapshot, now time.Time) []status.Finding {
 		return nil
 	}
 	problem := fmt.Sprintf("hosts run different but compatible versions of backhand (%s; the rest %s)",
-		joinTruncated(others), commonest)
+		component.JoinTruncated(others), commonest)
 	return []status.Finding{newFinding(findingVersion, problem, "finish the upgrade before using new settings")}
 }
 

@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/rollout"
 	"backhand/gossip/node"
 )
@@ -90,7 +91,7 @@ func (d *deployer) attach(q deployAttachment) error {
 		if err := d.validateRequest(q.Request); err != nil {
 			return err
 		}
-		q.Request.User = formatActor(q.Request.User, a.config.Load().Node.Name)
+		q.Request.User = component.FormatActor(q.Request.User, a.config.Load().Node.Name)
 		h.Begin(q.Request, a.State() == node.Draining, time.Now())
 	}
 	d.commands, d.reattachBy = d.commands+1, time.Time{}
@@ -143,7 +144,7 @@ func (d *deployer) poll(q deployPoll) (deployProgress, error) {
 	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
-		h.End(truncatePrintable(q.Problem, maxDeployProblem), now)
+		h.End(component.TruncatePrintable(q.Problem, maxDeployProblem), now)
 		d.commitStep()
 	case h.Step == rollout.Stopped:
 		if err := d.checkSaved(); err != nil {

@@ -3,6 +3,7 @@ package agent
 import (
 	"log/slog"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
@@ -19,3 +20,5 @@ func (s persistentState) loadSpeed(*slog.Logger) (float64, bool)     { return s.
 func (s persistentState) saveSpeed(v float64)                        { s.SaveSpeed(v) }
 func (s persistentState) hasMarker(name string, _ *slog.Logger) bool { return s.HasMarker(name) }
 func (s persistentState) save(name, text string)                     { s.Save(name, text) }
+
+func joinTruncated(all []string) string { return component.JoinTruncated(all) }

@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"time"
 
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnsmembers"
 	"backhand/gossip/node"
 )
@@ -28,10 +27,7 @@ type availability struct {
 	isNew    bool // unavailable when first seen, and not logged yet
 }
 
-const (
-	availabilityLogInterval = time.Second
-	maxListedItems          = 8 // per log line or finding
-)
+const availabilityLogInterval = time.Second
 
 // logChanges compares s with the last check, if one is due. Only snapshotLoop calls it.
 func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
@@ -84,16 +80,16 @@ func (c *availabilityLog) logChanges(log *slog.Logger, s *node.Snapshot) {
 		}
 	}
 	if removed != nil {
-		log.Info("unavailable members were removed", "removed", joinTruncated(removed))
+		log.Info("unavailable members were removed", "removed", component.JoinTruncated(removed))
 	}
 	switch {
 	case out != nil && back != nil:
 		log.Log(context.Background(), level, "some members became unavailable and others are "+
-			"available again", "out", joinTruncated(out), "back", joinTruncated(back))
+			"available again", "out", component.JoinTruncated(out), "back", component.JoinTruncated(back))
 	case out != nil:
-		log.Log(context.Background(), level, "members became unavailable", "out", joinTruncated(out))
+		log.Log(context.Background(), level, "members became unavailable", "out", component.JoinTruncated(out))
 	case back != nil:
-		log.Info("members are available again", "back", joinTruncated(back))
+		log.Info("members are available again", "back", component.JoinTruncated(back))
 	}
 }
 
@@ -121,14 +117,4 @@ func unavailableReason(f *node.Farm, m *node.Member, now time.Time) string {
 		return "silent"
 	}
 	return ""
-}
-
-// joinTruncated sorts all, joins the first maxListedItems, and appends the number of others.
-func joinTruncated(all []string) string {
-	slices.Sort(all)
-	text := strings.Join(all[:min(len(all), maxListedItems)], "; ")
-	if more := len(all) - maxListedItems; more > 0 {
-		text += fmt.Sprintf("; and %d more", more)
-	}
-	return text
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster"
+	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/agent/internal/spelling"
 	"backhand/gossip/node"
@@ -184,7 +185,7 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 	if err := checkOtherSites(c.Route, shares, stored, s.agent.state.id, responses); err != nil && !c.Force && !c.isQuery() {
 		return nil, err
 	}
-	by := formatActor(c.User, s.agent.config.Load().Node.Name)
+	by := component.FormatActor(c.User, s.agent.config.Load().Node.Name)
 	// The second round supersedes a change that only an agent with a late answer knew of.
 	for round := 0; round < 2 && !c.isQuery(); round++ {
 		e, err := s.table.Set(c.Route, shares.String(), by, 0)
@@ -238,10 +239,10 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 	case suggestion != "":
 		problem = fmt.Sprintf("no route %q has a split (did you mean %q?)", route, suggestion)
 	default:
-		problem = fmt.Sprintf("no route %q has a split: use one of %s", route, joinTruncated(slices.Compact(routes)))
+		problem = fmt.Sprintf("no route %q has a split: use one of %s", route, component.JoinTruncated(slices.Compact(routes)))
 	}
 	if len(failures) > 0 {
-		problem += "; could not ask " + joinTruncated(failures)
+		problem += "; could not ask " + component.JoinTruncated(failures)
 	}
 	return errors.New(problem)
 }
