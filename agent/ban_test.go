@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -17,13 +16,27 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/internal/bans"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/status"
 )
 
 const obeyBans = `"ban", "unban"`
+
+// The limits of package bans, and the prefix of a ban's value in its tables.
+const (
+	maxBans              = 20_000
+	confirmedBanBurst    = 50
+	confirmedBanInterval = 200 * time.Millisecond
+	banValuePrefix       = "ban:"
+)
+
+// sendBans adds entries to the shared table of another host, but not to that of h.
+func (h *simHost) sendBans(to *simHost, entries ...replicated.Record) error {
+	peer := h.agent.nodeByID(to.agent.state.id)
+	return h.agent.channel.Call(h.cluster.ctx, peer, bans.SharedFile, replicated.Message{Records: entries}, nil)
+}
 
 // withBans reloads the agent with one route, the given value for node.obey, and additional trusted
 // proxies.
@@ -103,7 +116,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		// An unban must also lift a ban that only another host knows about, even if that ban has a
 		// much higher version number.
 		future := replicated.Entry{Key: "198.51.100.1", Value: banValuePrefix, Version: replicated.Version{Counter: 1 << 50, Node: node.ID{9}}}
-		c.must(lb2.agent.bans.shared.Merge(future.Record(time.Now())))
+		c.must(lb1.sendBans(lb2, future.Record(time.Now())))
 		lb1.runBan(BanCommand{Address: "198.51.100.1", Unban: true}, applied)
 		wantBanned("198.51.100.1", false, all...)
 
@@ -193,7 +206,12 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 	t.Parallel()
 	proxied := freePort(t)
-	f := start(t, fmt.Sprintf("{head}[[listen]]\naddress = %q\nproxy_protocol = [\"127.0.0.1\", \"192.0.2.1\"]\n", proxied), Options{})
+	f := prepare(t, fmt.Sprintf("{head}[[listen]]\naddress = %q\nproxy_protocol = [\"127.0.0.1\", \"192.0.2.1\"]\n", proxied))
+	huge := fmt.Appendf(nil, `{"format":1,"entries":[{"key":"198.0.0.0/8","value":"ban:","counter":1,"node":%q}]}`, node.ID{9})
+	if err := errors.Join(os.Mkdir(f.dir, 0o700), os.WriteFile(f.dir+"/"+bans.LocalFile, huge, 0o600), f.open(Options{})); err != nil {
+		t.Fatal(err)
+	}
+	f.run()
 	statusFor := func(client string) string {
 		c, err := net.Dial("tcp", proxied)
 		if err != nil {
@@ -208,9 +226,8 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 	if err != nil || len(r.Hosts) != 1 || r.Hosts[0].Problem+r.Hosts[0].Exempt != "" {
 		t.Fatalf("report %+v, error %v", r, err)
 	}
-	huge := replicated.Record{Key: "198.0.0.0/8", Value: banValuePrefix, Counter: 1, Node: node.ID{9}.String()}
-	if err := f.bans.local.Merge(huge); err != nil {
-		t.Fatal(err)
+	if text, err := os.ReadFile(f.dir + "/" + bans.LocalFile); !bytes.Contains(text, []byte("198.0.0.0/8")) {
+		t.Fatalf("the table lacks the huge network: %s, %v", text, err)
 	}
 	if banned, other := statusFor("203.0.113.7"), statusFor("198.51.100.1"); banned != "403" || other != "404" {
 		t.Errorf("the banned client got %s and another got %s, want 403 and 404", banned, other)
@@ -242,8 +259,8 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 		all := c.addBanPeers(true, "lb1", "lb2", "lb3")
 		lb1, late := all[0], all[2]
 		late.stop()
-		ban := func(i int, unban bool) (BanReport, error) {
-			return lb1.agent.bans.execute(c.ctx, BanCommand{Address: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), For: time.Hour, Unban: unban})
+		ban := func(i int, unban bool) (bans.Report, error) {
+			return lb1.agent.bans.Execute(c.ctx, bans.Command{Address: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), For: time.Hour, Unban: unban})
 		}
 		const burst = 1000
 		var earlier []replicated.Record
@@ -252,7 +269,7 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 				Key: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), Value: banValuePrefix, Counter: 1, Node: node.ID{9}.String(),
 			})
 		}
-		c.must(errors.Join(lb1.agent.bans.shared.Merge(earlier...), all[1].agent.bans.shared.Merge(earlier...)))
+		c.must(errors.Join(all[1].sendBans(lb1, earlier...), lb1.sendBans(all[1], earlier...)))
 		numConfirmed, began := 0, time.Now()
 		for i := range burst {
 			r, err := ban(i, false)
@@ -269,7 +286,7 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 		if _, err := ban(maxBans, false); err == nil || !strings.Contains(err.Error(), "limit of 20000 bans") {
 			c.t.Errorf("a full table returned %v", err)
 		}
-		if lb1.findings(findingBan) == "" {
+		if lb1.findings("ban") == "" {
 			c.t.Error("a full table has no finding")
 		}
 		_, unbanErr := ban(0, true)
@@ -281,25 +298,8 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 			c.waitFor(time.Minute, "all bans on "+h.name, func() bool { return h.agent.View().Bans == maxBans })
 		}
 		lb1.stop()
-		if info, err := os.Stat(filepath.Join(lb1.machine().stateDir, bansFile)); err != nil || info.Size() > 250*maxBans {
+		if info, err := os.Stat(filepath.Join(lb1.machine().stateDir, bans.SharedFile)); err != nil || info.Size() > 250*maxBans {
 			c.t.Errorf("the file is %+v, error %v", info, err)
 		}
 	})
-}
-
-func TestBanReporterSummarizesBursts(t *testing.T) {
-	var log bytes.Buffer
-	var events []status.Event
-	r := newBanReporter(slog.New(slog.NewTextHandler(&log, nil)), func(e status.Event) { events = append(events, e) })
-	now := time.Now()
-	for i := range 10_000 {
-		r.report([]replicated.Entry{{Key: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), Value: banValuePrefix}}, now)
-	}
-	r.report(nil, now.Add(time.Hour))
-	if n := strings.Count(log.String(), "\n"); n != 31 || !strings.Contains(log.String(), "banned=9970") {
-		t.Errorf("the log has %d lines, want 31 with a summary", n)
-	}
-	if len(events) != 11 || !strings.HasPrefix(events[10].Why, "9990 added") {
-		t.Errorf("got events %v, want 11 with a summary at the end", events)
-	}
 }

@@ -3,11 +3,15 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
+
+	"backhand/agent/internal/bans"
 )
 
 func TestHandleJSON(t *testing.T) {
@@ -37,4 +41,31 @@ func TestHandleJSON(t *testing.T) {
 			t.Errorf("%.20s: the client sees an upgrade: %v", c.body, got)
 		}
 	}
+}
+
+// The agent encodes internal types, and the client decodes public ones. Aliases would avoid the
+// copies, but hide the fields from the documentation.
+func TestPublicTypesMatchInternalOnes(t *testing.T) {
+	for public, internal := range map[reflect.Type]reflect.Type{
+		reflect.TypeFor[BanCommand](): reflect.TypeFor[bans.Command](),
+		reflect.TypeFor[BanReport]():  reflect.TypeFor[bans.Report](),
+	} {
+		if got, want := describeType(internal), describeType(public); got != want {
+			t.Errorf("%v is\n%s\nbut %v is\n%s", internal, got, public, want)
+		}
+	}
+}
+
+// describeType returns the structure of t, without the names of this module's struct types.
+func describeType(t reflect.Type) (text string) {
+	switch {
+	case t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice:
+		return t.Kind().String() + " " + describeType(t.Elem())
+	case t.Kind() != reflect.Struct || !strings.HasPrefix(t.PkgPath(), "backhand/"):
+		return t.String()
+	}
+	for f := range t.Fields() {
+		text += fmt.Sprintln(f.Name, describeType(f.Type), f.Tag)
+	}
+	return "{" + text + "}"
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/farm"
+	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
@@ -15,7 +16,7 @@ import (
 
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
-	decisionFiles = []string{splitsFile, bansFile, localBansFile, farm.FileName}
+	decisionFiles = []string{splitsFile, bans.SharedFile, bans.LocalFile, farm.FileName}
 	clusterFiles  = append([]string{splitRoutesFile, rosterFile}, decisionFiles...)
 )
 

@@ -1,5 +1,3 @@
-// Package bans holds the parts of 'backhand ban' that need no agent: the networks that can be
-// banned, the set that requests consult, and the pacing of bursts.
 package bans
 
 import (

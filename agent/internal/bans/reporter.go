@@ -1,22 +1,21 @@
-package agent
+package bans
 
 import (
 	"fmt"
 	"log/slog"
 	"time"
 
-	"backhand/agent/internal/bans"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
 	"backhand/status"
 )
 
-// banReporter logs changes of bans and records them as events. Beyond an allowance it only counts
+// reporter logs changes of bans and records them as events. Beyond an allowance it only counts
 // them, so that fail2ban cannot displace other messages. It is not safe for concurrent use.
-type banReporter struct {
+type reporter struct {
 	log           *slog.Logger
 	addEvent      func(status.Event)
-	lines, events bans.Allowance
+	lines, events Allowance
 
 	unlogged, unrecorded banCounts
 }
@@ -31,15 +30,15 @@ func (c *banCounts) add(isBan bool) {
 	}
 }
 
-func newBanReporter(log *slog.Logger, addEvent func(status.Event)) *banReporter {
-	return &banReporter{
+func newReporter(log *slog.Logger, addEvent func(status.Event)) *reporter {
+	return &reporter{
 		log: log, addEvent: addEvent,
-		lines: bans.Allowance{Burst: 30, Every: 10 * time.Second}, events: bans.Allowance{Burst: 10, Every: time.Hour},
+		lines: Allowance{Burst: 30, Every: 10 * time.Second}, events: Allowance{Burst: 10, Every: time.Hour},
 	}
 }
 
 // report reports the changes, which may be none, and the earlier ones that it has only counted.
-func (r *banReporter) report(changed []replicated.Entry, now time.Time) {
+func (r *reporter) report(changed []replicated.Entry, now time.Time) {
 	if c := r.unlogged; c != (banCounts{}) && r.lines.Take(now) {
 		r.unlogged = banCounts{}
 		r.log.Info("more bans have changed; see backhand ban --list", "banned", c.banned, "unbanned", c.unbanned)

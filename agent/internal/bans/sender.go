@@ -1,4 +1,4 @@
-package agent
+package bans
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/bans"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
@@ -46,13 +45,13 @@ type banReceipt struct {
 	Exempt         string              `json:"exempt,omitempty"` // a protected address in a single ban
 }
 
-// banSender sends changes of bans directly to all peers, so that lost datagrams do not delay them.
-type banSender struct {
-	list *banList
+// sender sends changes of bans directly to all peers, so that lost datagrams do not delay them.
+type sender struct {
+	list *List
 	wake chan struct{} // queued is not empty
 
 	mu        sync.Mutex
-	confirmed bans.Allowance
+	confirmed Allowance
 	queued    map[string]bool // keys for the next batch
 	missed    map[node.ID]missedMessages
 }
@@ -63,21 +62,21 @@ type missedMessages struct {
 	last  time.Time
 }
 
-func newBanSender(b *banList) *banSender {
-	cluster.Handle(b.agent.peers, banMessage, b.receive)
-	return &banSender{
+func newSender(b *List) *sender {
+	cluster.Handle(b.opt.Peers, banMessage, b.receive)
+	return &sender{
 		list: b, wake: make(chan struct{}, 1), queued: map[string]bool{}, missed: map[node.ID]missedMessages{},
-		confirmed: bans.Allowance{Burst: confirmedBanBurst, Every: confirmedBanInterval},
+		confirmed: Allowance{Burst: confirmedBanBurst, Every: confirmedBanInterval},
 	}
 }
 
 // receive stores a peer's changes in the shared table.
-func (b *banList) receive(u banUpdate) (banReceipt, error) {
+func (b *List) receive(u banUpdate) (banReceipt, error) {
 	protected := b.refreshProtected()
 	if err := b.shared.Merge(u.Changes...); err != nil {
 		return banReceipt{}, err
 	}
-	out, now := banReceipt{Obeys: b.agent.obeysBans(), IsLoadBalancer: b.agent.isLoadBalancer()}, time.Now()
+	out, now := banReceipt{Obeys: b.obeysBans(), IsLoadBalancer: b.isLoadBalancer()}, time.Now()
 	for _, r := range u.Changes {
 		e, exists := b.shared.Get(r.Key)
 		if exists && (e.Version.Counter != r.Counter || e.Version.Node.String() != r.Node) {
@@ -91,10 +90,10 @@ func (b *banList) receive(u banUpdate) (banReceipt, error) {
 }
 
 // isLoadBalancer reports whether this agent has routes for clients.
-func (a *Agent) isLoadBalancer() bool { return !a.opt.Announce && len(a.config.Load().Route) > 0 }
+func (b *List) isLoadBalancer() bool { return !b.opt.Announce && len(b.opt.Config().Route) > 0 }
 
 // queueInBurst queues the key for a batch and returns true, if commands exceed their allowance.
-func (s *banSender) queueInBurst(key string) bool {
+func (s *sender) queueInBurst(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.confirmed.Take(time.Now()) {
@@ -107,7 +106,7 @@ func (s *banSender) queueInBurst(key string) bool {
 	return true
 }
 
-func (s *banSender) wakeUp() {
+func (s *sender) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -115,7 +114,7 @@ func (s *banSender) wakeUp() {
 }
 
 // sendBatches sends the queued keys until ctx is done.
-func (s *banSender) sendBatches(ctx context.Context) {
+func (s *sender) sendBatches(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -131,7 +130,7 @@ func (s *banSender) sendBatches(ctx context.Context) {
 	}
 }
 
-func (s *banSender) takeBatch() (keys []string) {
+func (s *sender) takeBatch() (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key := range s.queued {
@@ -147,7 +146,7 @@ func (s *banSender) takeBatch() (keys []string) {
 
 // send sends the shared entries of the keys to all peers, merges any newer ones from their
 // responses, and returns the results sorted by name. isOutdated is set if a peer had a newer one.
-func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, isOutdated bool) {
+func (s *sender) send(ctx context.Context, keys []string) (hosts []Host, isOutdated bool) {
 	var update banUpdate
 	for _, key := range keys {
 		if e, exists := s.list.shared.Get(key); exists {
@@ -155,7 +154,7 @@ func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, i
 		}
 	}
 	var asked []*node.Node
-	for _, n := range s.list.agent.peers.Callable() {
+	for _, n := range s.list.opt.Peers.Callable() {
 		if s.skips(n) {
 			hosts = append(hosts, describeReply(cluster.Reply[banReceipt]{Node: n, Err: errSkipped}))
 		} else {
@@ -163,12 +162,12 @@ func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, i
 		}
 	}
 	q := cluster.Question[banUpdate]{Type: banMessage, Body: update, Retry: true}
-	for r := range cluster.Ask[banReceipt](ctx, s.list.agent.peers, asked, q) {
+	for r := range cluster.Ask[banReceipt](ctx, s.list.opt.Peers, asked, q) {
 		s.recordAnswer(r.Node, r.Err == nil || r.Elapsed < cluster.RetryInterval)
 		_ = s.list.shared.Merge(r.Answer.Newer...) // after an error, notes cause an exchange
 		hosts, isOutdated = append(hosts, describeReply(r)), isOutdated || len(r.Answer.Newer) > 0
 	}
-	slices.SortFunc(hosts, func(a, b BanHost) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.missed, func(_ node.ID, m missedMessages) bool { return time.Since(m.last) > 2*banSkipTime })
@@ -177,8 +176,8 @@ func (s *banSender) send(ctx context.Context, keys []string) (hosts []BanHost, i
 
 var errSkipped = errors.New("no answer to the last messages; it catches up when it returns")
 
-func describeReply(r cluster.Reply[banReceipt]) BanHost {
-	h := BanHost{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
+func describeReply(r cluster.Reply[banReceipt]) Host {
+	h := Host{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
 	switch {
 	case r.Err != nil:
 		h.IsLoadBalancer, h.Problem = cluster.MayBeLoadBalancer(r.Node), cluster.ExplainTableError(banMessage, r.Err).Error()
@@ -190,7 +189,7 @@ func describeReply(r cluster.Reply[banReceipt]) BanHost {
 	return h
 }
 
-func (s *banSender) skips(n *node.Node) bool {
+func (s *sender) skips(n *node.Node) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.missed[n.ID]
@@ -198,7 +197,7 @@ func (s *banSender) skips(n *node.Node) bool {
 }
 
 // recordAnswer counts the calls in a row that have failed slowly.
-func (s *banSender) recordAnswer(n *node.Node, isPrompt bool) {
+func (s *sender) recordAnswer(n *node.Node, isPrompt bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isPrompt {

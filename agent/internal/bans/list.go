@@ -1,8 +1,19 @@
-package agent
+// Package bans implements 'backhand ban'. It stores bans, sends them to the other agents, and
+// publishes the set that requests consult.
+//
+// These invariants hold:
+//
+//   - No ban applies to a node, a trusted proxy or localhost, whichever host has made it.
+//   - Every agent stores and passes on all shared bans, even if node.obey keeps it from enforcing
+//     them.
+//   - A request's lookup takes no lock and allocates nothing.
+//   - The number of bans is bounded, and so are the messages, log lines and events of a burst.
+package bans
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,7 +22,6 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/bans"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
@@ -23,9 +33,7 @@ import (
 const (
 	findingBan = "ban"
 
-	bansFile      = "bans" // in state_dir, and the channel message type of the table
-	localBansFile = "bans_local"
-	bansTableID   = 2
+	bansTableID = 2
 
 	maxBans         = 20_000
 	maxBanReason    = 128 // bytes
@@ -36,58 +44,82 @@ const (
 	banValuePrefix = "ban:"
 )
 
-// banList is the component that holds the bans of 'backhand ban'. The keys of its tables come from
-// [bans.Format].
+// The files in state_dir.
+const (
+	SharedFile = "bans" // also the channel message type of the table
+	LocalFile  = "bans_local"
+)
+
+// Options holds the values that a [List] uses. All are required.
+type Options struct {
+	Self     node.ID
+	Announce bool // the agent accepts no clients
+	Config   func() *config.Config
+	Peers    cluster.Peers
+	Tables   *cluster.Tables
+	Log      *slog.Logger
+	AddEvent func(status.Event)
+	// Enforce makes requests use find, which is nil if there are no bans. New does not call it.
+	Enforce func(find FindFunc)
+	// CheckRunning returns an error once the agent is shutting down.
+	CheckRunning func() error
+}
+
+// FindFunc returns the banned network that covers a client.
+type FindFunc func(client netip.Addr, now time.Time) (network netip.Prefix, isBanned bool)
+
+// List is the component that holds the bans of 'backhand ban'. The keys of its tables come from
+// [Format].
 //
 // Every agent stores and passes on the shared table, so digests agree whatever node.obey says, and
 // a command on any host knows the version that it has to supersede. node.obey only selects the
 // table that is enforced: the shared one, or the local one, which only commands on this host change.
-type banList struct {
+type List struct {
 	component.Base
-	agent    *Agent
+	opt      Options
 	shared   *cluster.SharedTable
 	local    *replicated.Table // empty while the shared table is enforced
-	sender   *banSender
-	reporter *banReporter
+	sender   *sender
+	reporter *reporter
 
 	commandMu sync.Mutex // serializes commands and changes of enforced; precedes the tables' locks
 	isStopped bool       // guarded by commandMu
 
 	publishMu sync.Mutex // held to store the next three; follows the tables' locks
 	enforced  atomic.Pointer[replicated.Table]
-	set       atomic.Pointer[bans.Set]
-	protected atomic.Pointer[bans.Protected]
+	set       atomic.Pointer[Set]
+	protected atomic.Pointer[Protected]
 }
 
-// initBans loads the bans and registers the handlers for other agents.
-func (a *Agent) initBans() {
-	b := &banList{agent: a, reporter: newBanReporter(a.log, a.metrics.History().Add)}
+// New loads the bans and registers the handlers for other agents.
+func New(opt Options) *List {
+	b := &List{opt: opt, reporter: newReporter(opt.Log, opt.AddEvent)}
 	cfg := replicated.Config{ID: bansTableID, MaxEntries: maxBans, MaxEntrySize: maxBanEntrySize, SaveInterval: banSaveInterval}
 	cfg.Changed = func(changed []replicated.Entry) { b.applyChanges(b.local, changed) }
-	b.local = a.tables.Open(localBansFile, cfg)
+	b.local = opt.Tables.Open(LocalFile, cfg)
 	cfg.Changed = func(changed []replicated.Entry) { b.applyChanges(b.shared.Table, changed) }
-	b.shared = a.tables.OpenShared(bansFile, cfg)
-	b.sender = newBanSender(b)
-	b.set.Store(&bans.Set{})
-	b.protected.Store(&bans.Protected{})
-	a.bans = b
+	b.shared = opt.Tables.OpenShared(SharedFile, cfg)
+	b.sender = newSender(b)
+	b.set.Store(&Set{})
+	b.protected.Store(&Protected{})
+	return b
 }
 
 // obeysBans reports whether the shared table applies. An announcing agent has no clients, so it
 // needs no table of its own.
-func (a *Agent) obeysBans() bool {
-	obey := a.config.Load().Node.Obey
-	return a.opt.Announce || slices.Contains(obey, "ban") && slices.Contains(obey, "unban")
+func (b *List) obeysBans() bool {
+	obey := b.opt.Config().Node.Obey
+	return b.opt.Announce || slices.Contains(obey, "ban") && slices.Contains(obey, "unban")
 }
 
-func (b *banList) Prepare(old, _ *config.Config) (component.Change, error) {
+// Prepare implements [component.Component].
+func (b *List) Prepare(old, _ *config.Config) (component.Change, error) {
 	return component.Change{Commit: func(*component.Group) {
-		a := b.agent
 		b.refreshProtected()
 		b.commandMu.Lock()
 		b.selectTable()
 		b.commandMu.Unlock()
-		if old == nil && a.obeysBans() && !a.opt.Announce {
+		if old == nil && b.obeysBans() && !b.opt.Announce {
 			b.shared.CatchUp()
 		}
 	}}, nil
@@ -95,16 +127,16 @@ func (b *banList) Prepare(old, _ *config.Config) (component.Change, error) {
 
 // selectTable enforces the table that node.obey selects, after moving the bans that were made on
 // this host into it. commandMu must be held.
-func (b *banList) selectTable() {
+func (b *List) selectTable() {
 	from, to := b.shared.Table, b.local
-	if b.agent.obeysBans() {
+	if b.obeysBans() {
 		from, to = to, from
 	}
 	if b.enforced.Load() == to {
 		return
 	}
 	var own []replicated.Record
-	self, now := b.agent.state.id, time.Now()
+	self, now := b.opt.Self, time.Now()
 	for e := range from.All {
 		// A local entry replaces only this host's own decision, and is never replaced.
 		other, exists := to.Get(e.Key)
@@ -113,7 +145,7 @@ func (b *banList) selectTable() {
 		}
 	}
 	if err := to.Merge(own...); err != nil {
-		b.agent.log.Warn("cannot keep all bans of this host after a change of node.obey", "err", err)
+		b.opt.Log.Warn("cannot keep all bans of this host after a change of node.obey", "err", err)
 	} else if from == b.local {
 		to.Flush()
 		b.local.Clear()
@@ -121,31 +153,31 @@ func (b *banList) selectTable() {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	b.enforced.Store(to)
-	b.publish((&bans.Set{}).With(banChanges(to.List(now))))
+	b.publish((&Set{}).With(banChanges(to.List(now))))
 }
 
 // parseBan returns the network and reason of an entry. It fails for a network that no host may
 // ban, and for values of later versions.
 func parseBan(e replicated.Entry) (network netip.Prefix, reason string, ok bool) {
-	network, err := bans.Parse(e.Key)
-	if err != nil || bans.Format(network) != e.Key {
+	network, err := Parse(e.Key)
+	if err != nil || Format(network) != e.Key {
 		return netip.Prefix{}, "", false
 	}
 	reason, ok = strings.CutPrefix(e.Value, banValuePrefix)
 	return network, node.Printable(reason), ok
 }
 
-func banChanges(entries []replicated.Entry) (changes []bans.Change) {
+func banChanges(entries []replicated.Entry) (changes []Change) {
 	now := time.Now()
 	for _, e := range entries {
 		if network, _, isBan := parseBan(e); network.IsValid() {
-			changes = append(changes, bans.Change{Network: network, IsSet: isBan && e.IsSet(now), Expires: e.Expires})
+			changes = append(changes, Change{Network: network, IsSet: isBan && e.IsSet(now), Expires: e.Expires})
 		}
 	}
 	return changes
 }
 
-func (b *banList) applyChanges(table *replicated.Table, changed []replicated.Entry) {
+func (b *List) applyChanges(table *replicated.Table, changed []replicated.Entry) {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	if table == b.enforced.Load() {
@@ -155,22 +187,22 @@ func (b *banList) applyChanges(table *replicated.Table, changed []replicated.Ent
 }
 
 // publish makes requests use set. publishMu must be held.
-func (b *banList) publish(set *bans.Set) {
+func (b *List) publish(set *Set) {
 	if b.set.Store(set); set.Len() == 0 {
-		b.agent.handler.SetBans(nil)
+		b.opt.Enforce(nil)
 		return
 	}
-	b.agent.handler.SetBans(func(client netip.Addr, now time.Time) (netip.Prefix, bool) {
+	b.opt.Enforce(func(client netip.Addr, now time.Time) (netip.Prefix, bool) {
 		network, isBanned := set.Find(client, now)
 		return network, isBanned && !b.protected.Load().Contains(client)
 	})
 }
 
 // refreshProtected collects the addresses to which no ban applies on this host.
-func (b *banList) refreshProtected() *bans.Protected {
+func (b *List) refreshProtected() *Protected {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
-	p, cfg := &bans.Protected{}, b.agent.config.Load()
+	p, cfg := &Protected{}, b.opt.Config()
 	p.AddNetworks(cfg.Proxy.TrustedProxies, "a trusted proxy")
 	for _, l := range cfg.Listen {
 		p.AddNetworks(l.ProxyProtocol, "a trusted proxy")
@@ -178,7 +210,7 @@ func (b *banList) refreshProtected() *bans.Protected {
 	for _, addr := range cfg.Addresses.Shared {
 		p.AddAddress(addr, "a shared address of the nodes")
 	}
-	b.agent.gossip.Matching(func(n *node.Node) bool {
+	b.opt.Peers.Matching(func(n *node.Node) bool {
 		p.AddAddress(n.Addr.Addr(), "the node "+node.Printable(n.Name))
 		return false
 	})
@@ -188,7 +220,7 @@ func (b *banList) refreshProtected() *bans.Protected {
 }
 
 // Repair protects new nodes, removes expired bans, and summarizes unreported changes.
-func (b *banList) Repair(*component.Group) {
+func (b *List) Repair(*component.Group) {
 	if b.set.Load().Len() > 0 {
 		b.refreshProtected()
 	}
@@ -199,7 +231,8 @@ func (b *banList) Repair(*component.Group) {
 	b.reporter.report(nil, now)
 }
 
-func (b *banList) Run(ctx context.Context) {
+// Run implements [component.Component].
+func (b *List) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { b.sender.sendBatches(ctx) })
 	b.shared.Replicate(ctx)
@@ -211,24 +244,24 @@ func (b *banList) Run(ctx context.Context) {
 }
 
 // HandOver saves the tables, which the new process reads from state_dir.
-func (b *banList) HandOver(*upgrade.Handover) (resume func()) {
+func (b *List) HandOver(*upgrade.Handover) (resume func()) {
 	b.flush()
 	return nil
 }
 
-func (b *banList) flush() {
+func (b *List) flush() {
 	b.local.Flush()
 	b.shared.Flush()
 }
 
 // AddStatus reports the number of bans. Addresses and reasons are omitted, because scripts of the
 // site can read the status page.
-func (b *banList) AddStatus(info *status.Info, now time.Time) {
+func (b *List) AddStatus(info *status.Info, now time.Time) {
 	if info.Bans = b.set.Load().Len(); info.Bans >= maxBans {
-		info.Findings = append(info.Findings, newFinding(findingBan,
-			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy))
+		info.Findings = append(info.Findings, component.NewFinding(findingBan,
+			fmt.Sprintf("there are %d bans, so no more can be added", info.Bans), bansFullRemedy, time.Time{}))
 	}
-	if b.agent.obeysBans() && !b.agent.opt.Announce {
+	if b.obeysBans() && !b.opt.Announce {
 		info.Findings = append(info.Findings, b.shared.Findings(findingBan, "bans", now)...)
 	}
 }
