@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"backhand/agent/internal/bans"
+	"backhand/agent/internal/splits"
 )
 
 func TestHandleJSON(t *testing.T) {
@@ -47,8 +48,10 @@ func TestHandleJSON(t *testing.T) {
 // copies, but hide the fields from the documentation.
 func TestPublicTypesMatchInternalOnes(t *testing.T) {
 	for public, internal := range map[reflect.Type]reflect.Type{
-		reflect.TypeFor[BanCommand](): reflect.TypeFor[bans.Command](),
-		reflect.TypeFor[BanReport]():  reflect.TypeFor[bans.Report](),
+		reflect.TypeFor[BanCommand]():   reflect.TypeFor[bans.Command](),
+		reflect.TypeFor[BanReport]():    reflect.TypeFor[bans.Report](),
+		reflect.TypeFor[SplitCommand](): reflect.TypeFor[splits.Command](),
+		reflect.TypeFor[SplitReport]():  reflect.TypeFor[splits.Report](),
 	} {
 		if got, want := describeType(internal), describeType(public); got != want {
 			t.Errorf("%v is\n%s\nbut %v is\n%s", internal, got, public, want)

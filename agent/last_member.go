@@ -102,3 +102,9 @@ func (a *Agent) checkStaticUpdates(ctx context.Context, updates []node.Update) e
 	}
 	return nil
 }
+
+func hasAvailableMember(s *node.Snapshot, farm string) bool {
+	f := s.Farm(farm)
+	return f != nil && (f.Others.Candidates > 0 ||
+		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return isUsable(f, m, s.Taken) }))
+}

@@ -10,14 +10,15 @@ import (
 	"backhand/agent/farm"
 	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/splits"
 	"backhand/agent/internal/statedir"
 	"backhand/agent/internal/upgrade"
 )
 
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
-	decisionFiles = []string{splitsFile, bans.SharedFile, bans.LocalFile, farm.FileName}
-	clusterFiles  = append([]string{splitRoutesFile, rosterFile}, decisionFiles...)
+	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
+	clusterFiles  = append([]string{splits.RoutesFile, rosterFile}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

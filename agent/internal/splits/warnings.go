@@ -1,10 +1,8 @@
-package agent
+package splits
 
 import (
-	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 
 	"backhand/agent/config"
@@ -13,43 +11,33 @@ import (
 	"backhand/status"
 )
 
-// splitState lets a command predict the effect of a reload on the overrides.
-type splitState struct {
+// State lets a command predict the effect of a reload on the overrides.
+type State struct {
 	Routes  []*trackedRoute `json:"routes"`
 	Entries splitEntries    `json:"entries"`
 }
 
-func (s *splitOverrides) currentState() splitState {
-	return splitState{s.copyRoutes(), s.entries()}
+// State returns a copy of the routes and their overrides.
+func (s *Overrides) State() State {
+	return State{s.copyRoutes(), s.entries()}
 }
 
-// splitWarnings describes the overrides that reloading cfg would end or apply to another route.
-func (c *Client) splitWarnings(ctx context.Context, cfg *config.Config, view *status.View) []string {
-	if view.Cluster != cfg.Cluster {
-		return nil
-	}
-	var state splitState
-	if err := c.call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
-		if legacySplitWarnings(cfg, view, nil) == nil {
-			return nil
-		}
-		stored, _ := c.Split(ctx, SplitCommand{}) // without it, the warnings stand
-		return legacySplitWarnings(cfg, view, stored)
-	}
-	_, warnings := state.applyConfig(cfg)
+// Warnings describes the overrides that reloading cfg would end or apply to another route.
+func (s State) Warnings(cfg *config.Config) []string {
+	_, warnings := s.applyConfig(cfg)
 	return warnings
 }
 
-// legacySplitWarnings is for an agent of release 1.3, which recognizes routes only by name.
+// LegacyWarnings is for an agent of release 1.3, which recognizes routes only by name.
 // A newer agent may already have stored the override under the new name.
-func legacySplitWarnings(cfg *config.Config, view *status.View, stored []SplitReport) (warnings []string) {
+func LegacyWarnings(cfg *config.Config, view *status.View, stored []Report) (warnings []string) {
 	files := map[string]proxy.Split{}
 	for name, r := range splitRoutes(cfg) {
 		files[name], files[cfg.Hide(name)] = r.Split, r.Split
 	}
 	for _, r := range view.Routes {
 		s := r.Split
-		isCopy := func(o SplitReport) bool {
+		isCopy := func(o Report) bool {
 			isNew := !slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Name == o.Route })
 			return isNew && files[o.Route].Allows(o.Override) && maps.Equal(overriddenShares(s.Shares, o.Override), s.Shares)
 		}
@@ -63,7 +51,7 @@ func legacySplitWarnings(cfg *config.Config, view *status.View, stored []SplitRe
 
 // applyConfig returns the routes of cfg with their overrides, and warnings about the routes that
 // lose an override or get another route's.
-func (s splitState) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings []string) {
+func (s State) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings []string) {
 	routes = newTrackedRoutes(cfg)
 	successors, predecessors := inheritOverrides(s.Routes, routes), map[*trackedRoute]*trackedRoute{}
 	for _, r := range routes {

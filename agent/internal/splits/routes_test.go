@@ -1,4 +1,4 @@
-package agent
+package splits
 
 import (
 	"fmt"
@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/replicated"
-	"backhand/candidacy"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -26,15 +26,11 @@ func blueGreenRoutes(routes string) (text string) {
 
 func blueGreenConfig(t *testing.T, routes string) *config.Config {
 	t.Helper()
-	text := "{head}" + blueGreenRoutes(routes)
+	text := blueGreenRoutes(routes)
 	for _, farm := range []string{"blue", "green", "red"} {
 		text += fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = %[1]q, url = 'http://127.0.0.1:1' }]\n", farm)
 	}
-	cfg, err := config.Load(prepare(t, text).file, candidacy.Builtin())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg
+	return componenttest.LoadConfig(t, text)
 }
 
 func TestOverrideFollowsEditOrWarns(t *testing.T) {
@@ -64,7 +60,7 @@ func TestOverrideFollowsEditOrWarns(t *testing.T) {
 		before := newTrackedRoutes(blueGreenConfig(t, c.before))
 		entries := splitEntries{before[0].Name: {Value: "blue=0 green=100", Counter: 1}}
 		before[0].resolve(entries)
-		after, warnings := splitState{before, entries}.applyConfig(blueGreenConfig(t, c.after))
+		after, warnings := State{before, entries}.applyConfig(blueGreenConfig(t, c.after))
 		var green []string
 		for _, r := range after {
 			if r.Applied.Value != "" {
@@ -128,9 +124,9 @@ func TestFormerNameOfAnotherSiteIsReleased(t *testing.T) {
 func TestRenameOnLegacyAgentWarns(t *testing.T) {
 	split := &status.Split{Shares: proxy.Split{"green": 100}, Overridden: true}
 	view := &status.View{Routes: []status.RouteView{{Name: "a/", Split: split}}}
-	stored := []SplitReport{{Route: "a,c/", Override: split.Shares}}
+	stored := []Report{{Route: "a,c/", Override: split.Shares}}
 	for routes, want := range map[string]int{"host='a'": 0, "host=['a','b']": 1, "host=['a','c']": 0, "host=['a','b'];name='a/'": 0} {
-		if got := legacySplitWarnings(blueGreenConfig(t, routes), view, stored); len(got) != want {
+		if got := LegacyWarnings(blueGreenConfig(t, routes), view, stored); len(got) != want {
 			t.Errorf("%s: warnings %q, want %d", routes, got, want)
 		}
 	}

@@ -1,11 +1,10 @@
-package agent
+package splits
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -18,19 +17,19 @@ import (
 	"backhand/proxy"
 )
 
-// SplitCommand changes or queries the shares of a route with a split.
-type SplitCommand struct {
-	Route  string `json:"route"`  // its name; in a query, "" selects all routes
-	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
+// Command changes or queries the shares of a route with a split.
+type Command struct {
+	Route  string `json:"route"`
+	Shares string `json:"shares"`
 	Reset  bool   `json:"reset"`
 	User   string `json:"user"`
-	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
+	Force  bool   `json:"force"`
 }
 
-func (c SplitCommand) isQuery() bool { return c.Shares == "" && !c.Reset }
+func (c Command) isQuery() bool { return c.Shares == "" && !c.Reset }
 
 // Check validates the command without knowing the routes.
-func (c SplitCommand) Check() (err error) {
+func (c Command) Check() (err error) {
 	switch {
 	case c.isQuery():
 	case c.Route == "":
@@ -41,12 +40,6 @@ func (c SplitCommand) Check() (err error) {
 		_, err = proxy.ParseSplit(c.Shares)
 	}
 	return err
-}
-
-// Split runs the command on all agents that can be reached, and returns the resulting state.
-func (c *Client) Split(ctx context.Context, cmd SplitCommand) (all []SplitReport, err error) {
-	err = c.call(ctx, http.MethodPost, "/split", cmd, &all)
-	return all, err
 }
 
 const (
@@ -77,7 +70,7 @@ type splitAnswer struct {
 	Applied  map[string]proxy.Split    `json:"applied,omitempty"` // overrides in effect; not sent by 1.3
 }
 
-func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
+func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
 	if q.UsedFor != nil {
 		s.releaseName(q.Route, q.UsedFor)
 	}
@@ -85,10 +78,10 @@ func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
 		return splitAnswer{}, err
 	}
 	s.storeCopies()
-	cfg, now := s.agent.config.Load(), time.Now()
+	cfg, now := s.opt.Config(), time.Now()
 	out := splitAnswer{Splits: map[string]proxy.Split{}, Traffic: map[string][]node.Traffic{}}
 	for _, r := range cfg.Route {
-		if s.agent.opt.Announce {
+		if s.opt.Announce {
 			break // it accepts no clients
 		}
 		label := r.ProxyRoute().Label()
@@ -115,25 +108,19 @@ func (s *splitOverrides) answer(q splitQuery) (splitAnswer, error) {
 				out.Entries = append(out.Entries, e.Record(now))
 			}
 		}
-		if o := s.override(label); o != nil && out.Splits[label].Allows(o.Shares) {
+		if o := s.Find(label); o != nil && out.Splits[label].Allows(o.Shares) {
 			out.Applied[label] = o.Shares
 		}
 		if out.Splits[label] != nil {
-			out.Traffic[label] = s.agent.metrics.RouteTraffic(label, now)
+			out.Traffic[label] = s.opt.Traffic(label, now)
 		}
 		for farm := range out.Splits[label] {
-			if !hasAvailableMember(s.agent.snapshot.Load(), farm) {
+			if !s.opt.HasMember(farm) {
 				out.Empty = append(out.Empty, farm)
 			}
 		}
 	}
 	return out, nil
-}
-
-func hasAvailableMember(s *node.Snapshot, farm string) bool {
-	f := s.Farm(farm)
-	return f != nil && (f.Others.Candidates > 0 ||
-		slices.ContainsFunc(f.Members, func(m *node.Member) bool { return isUsable(f, m, s.Taken) }))
 }
 
 // checkMembers rejects shares with which a load balancer would have no member for the route. A
@@ -161,10 +148,10 @@ type splitResponse struct {
 	err error
 }
 
-// execute first asks all agents, in order to validate the command against their files and to learn
+// Execute first asks all agents, in order to validate the command against their files and to learn
 // the version that it has to supersede. It then sends the change to each of them directly, so that
 // lost datagrams do not delay it.
-func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitReport, error) {
+func (s *Overrides) Execute(ctx context.Context, c Command) ([]Report, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
@@ -182,10 +169,10 @@ func (s *splitOverrides) execute(ctx context.Context, c SplitCommand) ([]SplitRe
 		return nil, err
 	}
 	stored := sharesIn(s.entries()[c.Route])
-	if err := checkOtherSites(c.Route, shares, stored, s.agent.state.id, responses); err != nil && !c.Force && !c.isQuery() {
+	if err := checkOtherSites(c.Route, shares, stored, s.opt.Dir.ID(), responses); err != nil && !c.Force && !c.isQuery() {
 		return nil, err
 	}
-	by := component.FormatActor(c.User, s.agent.config.Load().Node.Name)
+	by := component.FormatActor(c.User, s.opt.Config().Node.Name)
 	// The second round supersedes a change that only an agent with a late answer knew of.
 	for round := 0; round < 2 && !c.isQuery(); round++ {
 		e, err := s.table.Set(c.Route, shares.String(), by, 0)
@@ -211,7 +198,7 @@ func listsFarms(file, shares proxy.Split) bool {
 }
 
 // checkCommand rejects a route or shares that fit no load balancer, as they are probably mistyped.
-func (s *splitOverrides) checkCommand(route string, shares proxy.Split, responses []splitResponse) error {
+func (s *Overrides) checkCommand(route string, shares proxy.Split, responses []splitResponse) error {
 	var routes, farms, failures []string
 	for _, r := range responses {
 		if listsFarms(r.Splits[route], shares) {
@@ -222,7 +209,7 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 			failures = append(failures, fmt.Sprintf("%s (%v)", r.node.Name, r.err))
 		}
 	}
-	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.override(route) != nil {
+	if route == "" && (len(routes) > 0 || len(*s.byRoute.Load()) > 0) || shares == nil && s.Find(route) != nil {
 		return nil // an override can outlive its route
 	}
 	slices.Sort(routes)
@@ -249,15 +236,15 @@ func (s *splitOverrides) checkCommand(route string, shares proxy.Split, response
 
 // askAll sends q to all agents, including this one, and merges the entries in their answers. Once
 // isEnough, which may be nil, holds for a response, the others have until splitCheckWait.
-func (s *splitOverrides) askAll(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
-	a, soon := s.agent, time.Now().Add(splitCheckWait)
+func (s *Overrides) askAll(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
+	soon := time.Now().Add(splitCheckWait)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	own := cluster.Reply[splitAnswer]{Node: &node.Node{ID: a.state.id, Name: a.config.Load().Node.Name}}
+	own := cluster.Reply[splitAnswer]{Node: &node.Node{ID: s.opt.Dir.ID(), Name: s.opt.Config().Node.Name}}
 	own.Answer, own.Err = s.answer(q)
 	var all []splitResponse
 	var entries []replicated.Record
-	replies := cluster.Ask[splitAnswer](ctx, a.peers, a.peers.Callable(),
+	replies := cluster.Ask[splitAnswer](ctx, s.opt.Peers, s.opt.Peers.Callable(),
 		cluster.Question[splitQuery]{Type: splitMessage, Body: q, Retry: true})
 	for reply, ok := own, true; ok; reply, ok = <-replies {
 		r := splitResponse{reply.Node, reply.Answer, cluster.ExplainTableError(splitMessage, reply.Err)}

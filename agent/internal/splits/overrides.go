@@ -1,9 +1,21 @@
-package agent
+// Package splits implements 'backhand split', which overrides the shares of a route's farms on all
+// load balancers.
+//
+// These invariants hold:
+//
+//   - Every agent stores and passes on all overrides, but applies one only if the route in its own
+//     configuration file has the farms.
+//   - An override survives reloads and restarts, and follows a route that is edited or renamed. If
+//     it cannot, there is a warning.
+//   - Unless forced, a command neither leaves a route without members nor changes another site.
+//   - A request's lookup takes no lock.
+package splits
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -23,47 +35,66 @@ import (
 const (
 	findingSplit = "split"
 
-	splitsFile        = "splits"       // in state_dir, and the channel message type of the table
-	splitRoutesFile   = "split_routes" // in state_dir
 	splitsTableID     = 1
 	maxSplitOverrides = 4096 // routes
 )
 
-// splitOverrides is the component that holds the shares set by 'backhand split'. Every agent stores
+// The files in state_dir.
+const (
+	TableFile  = "splits" // also the channel message type of the table
+	RoutesFile = "split_routes"
+)
+
+// Options holds the values that [Overrides] uses. All are required.
+type Options struct {
+	Announce bool // the agent accepts no clients
+	Config   func() *config.Config
+	Dir      *statedir.Dir
+	Peers    cluster.Peers
+	Tables   *cluster.Tables
+	Log      *slog.Logger
+	AddEvent func(status.Event)
+	// Traffic returns the recent requests of a route, by farm.
+	Traffic func(route string, now time.Time) []node.Traffic
+	// HasMember reports whether a farm has an available member.
+	HasMember func(farm string) bool
+}
+
+// Overrides is the component that holds the shares set by 'backhand split'. Every agent stores
 // and passes on all overrides, whether or not it has their routes. The keys of the table are route
 // labels, and the values come from [proxy.Split.String].
-type splitOverrides struct {
+type Overrides struct {
 	component.Base
-	agent   *Agent
+	opt     Options
 	table   *cluster.SharedTable
 	byRoute atomic.Pointer[map[string]*proxy.SplitOverride]
 
 	mu          sync.Mutex // guards the fields below; follows the table's lock
 	routes      []*trackedRoute
-	savedRoutes string              // the contents of splitRoutesFile
+	savedRoutes string              // the contents of RoutesFile
 	copies      []replicated.Record // entries that the table lacks; see storeCopies
 }
 
-// initSplits loads the overrides and registers the handlers for other agents.
-func (a *Agent) initSplits() {
-	s := &splitOverrides{agent: a}
-	s.table = a.tables.OpenShared(splitsFile, replicated.Config{
+// New loads the overrides and registers the handlers for other agents.
+func New(opt Options) *Overrides {
+	s := &Overrides{opt: opt}
+	s.table = opt.Tables.OpenShared(TableFile, replicated.Config{
 		ID: splitsTableID, MaxEntries: maxSplitOverrides, Changed: s.applyChanges,
 	})
 	s.loadRoutes()
 	s.publish()
-	cluster.Handle(a.peers, splitMessage, s.answer)
-	a.splits = s
+	cluster.Handle(opt.Peers, splitMessage, s.answer)
+	return s
 }
 
-// override implements proxy.Site.SplitOverride.
-func (s *splitOverrides) override(route string) *proxy.SplitOverride {
+// Find implements proxy.Site.SplitOverride.
+func (s *Overrides) Find(route string) *proxy.SplitOverride {
 	return (*s.byRoute.Load())[route]
 }
 
 // loadRoutes reads the routes of the last run, because the file may have been edited since.
-func (s *splitOverrides) loadRoutes() {
-	routes := statedir.ReadJSON[[]trackedRoute](s.agent.state.Dir, splitRoutesFile)
+func (s *Overrides) loadRoutes() {
+	routes := statedir.ReadJSON[[]trackedRoute](s.opt.Dir, RoutesFile)
 	for i := range routes {
 		s.routes = append(s.routes, &routes[i])
 	}
@@ -75,7 +106,7 @@ func formatTrackedRoutes(routes []*trackedRoute) string {
 	return string(text)
 }
 
-func (s *splitOverrides) copyRoutes() (routes []*trackedRoute) {
+func (s *Overrides) copyRoutes() (routes []*trackedRoute) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.routes {
@@ -86,7 +117,7 @@ func (s *splitOverrides) copyRoutes() (routes []*trackedRoute) {
 	return routes
 }
 
-func (s *splitOverrides) entries() splitEntries {
+func (s *Overrides) entries() splitEntries {
 	entries, now := splitEntries{}, time.Now()
 	for e := range s.table.All {
 		if !e.IsSet(now) {
@@ -97,22 +128,22 @@ func (s *splitOverrides) entries() splitEntries {
 	return entries
 }
 
-// trackRoutes passes the overrides on to the routes of cfg. It must precede their first request.
-func (s *splitOverrides) trackRoutes(cfg *config.Config) {
+// TrackRoutes passes the overrides on to the routes of cfg. It must precede their first request.
+func (s *Overrides) TrackRoutes(cfg *config.Config) {
 	var warnings []string
 	s.mu.Lock()
-	s.routes, warnings = splitState{s.routes, s.entries()}.applyConfig(cfg)
+	s.routes, warnings = State{s.routes, s.entries()}.applyConfig(cfg)
 	s.mu.Unlock()
 	s.publish()
 	s.storeCopies()
 	for _, text := range warnings {
-		s.agent.log.Warn(text)
-		s.agent.metrics.History().Add(status.Event{State: "split", Why: cfg.Hide(text)})
+		s.opt.Log.Warn(text)
+		s.opt.AddEvent(status.Event{State: "split", Why: cfg.Hide(text)})
 	}
 }
 
 // releaseName makes routes forget a former name that another site uses for the given split.
-func (s *splitOverrides) releaseName(name string, usedFor proxy.Split) {
+func (s *Overrides) releaseName(name string, usedFor proxy.Split) {
 	s.mu.Lock()
 	for _, r := range s.routes {
 		if !isSameSite(r.File, usedFor) {
@@ -125,7 +156,7 @@ func (s *splitOverrides) releaseName(name string, usedFor proxy.Split) {
 
 // publish makes the overrides available to requests, and saves the routes. It skips values from a
 // later version that this one cannot read.
-func (s *splitOverrides) publish() {
+func (s *Overrides) publish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entries := s.entries()
@@ -145,38 +176,39 @@ func (s *splitOverrides) publish() {
 	s.byRoute.Store(&all)
 	if text := formatTrackedRoutes(s.routes); text != s.savedRoutes {
 		s.savedRoutes = text
-		s.agent.state.Save(splitRoutesFile, text)
+		s.opt.Dir.Save(RoutesFile, text)
 	}
 }
 
 // storeCopies updates the entries for the other names of renamed routes. publish cannot, because it
 // runs during changes of the table.
-func (s *splitOverrides) storeCopies() {
+func (s *Overrides) storeCopies() {
 	s.mu.Lock()
 	copies := s.copies
 	s.mu.Unlock()
 	_ = s.table.Merge(copies...) // Repair tries again
 }
 
-func (s *splitOverrides) Repair(*component.Group) { s.storeCopies() }
+// Repair implements [component.Component].
+func (s *Overrides) Repair(*component.Group) { s.storeCopies() }
 
-func (s *splitOverrides) applyChanges(changed []replicated.Entry) {
+func (s *Overrides) applyChanges(changed []replicated.Entry) {
 	s.publish()
 	for _, e := range changed {
 		text := "route " + e.Key + ": " + e.Value
 		if e.Value == "" {
 			text += "reset to the configuration file"
 		}
-		s.agent.log.Info("executed a command", "command", "split", "route", node.Printable(e.Key),
+		s.opt.Log.Info("executed a command", "command", "split", "route", node.Printable(e.Key),
 			"shares", node.Printable(e.Value), "reset", e.Value == "", "by", node.Printable(e.By))
-		s.agent.metrics.History().Add(status.Event{State: "split", Why: text, Who: e.By})
+		s.opt.AddEvent(status.Event{State: "split", Why: text, Who: e.By})
 	}
 }
 
 // sharesOf returns the shares in effect for all farms of a route with a split. If they come from
 // an override, it returns that too.
-func (s *splitOverrides) sharesOf(r config.Route) (proxy.Split, *proxy.SplitOverride) {
-	o := s.override(r.ProxyRoute().Label())
+func (s *Overrides) sharesOf(r config.Route) (proxy.Split, *proxy.SplitOverride) {
+	o := s.Find(r.ProxyRoute().Label())
 	if o == nil || !r.Split.Allows(o.Shares) {
 		return r.Split, nil
 	}
@@ -203,8 +235,8 @@ func splitRoutes(cfg *config.Config) map[string]config.Route {
 	return all
 }
 
-// withoutIdleSides returns cfg without the farms whose share is 0, which need no members.
-func (s *splitOverrides) withoutIdleSides(cfg *config.Config) *config.Config {
+// WithoutIdleSides returns cfg without the farms whose share is 0, which need no members.
+func (s *Overrides) WithoutIdleSides(cfg *config.Config) *config.Config {
 	if len(splitRoutes(cfg)) == 0 {
 		return cfg
 	}
@@ -222,7 +254,8 @@ func (s *splitOverrides) withoutIdleSides(cfg *config.Config) *config.Config {
 	return &reduced
 }
 
-func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, error) {
+// Prepare implements [component.Component].
+func (s *Overrides) Prepare(old, cfg *config.Config) (component.Change, error) {
 	return component.Change{Commit: func(*component.Group) {
 		if old != nil {
 			s.reportMaskedChanges(old, cfg)
@@ -231,38 +264,39 @@ func (s *splitOverrides) Prepare(old, cfg *config.Config) (component.Change, err
 		if len(splitRoutes(cfg)) > 0 {
 			s.table.CatchUp()
 		}
-		s.trackRoutes(cfg)
+		s.TrackRoutes(cfg)
 	}}, nil
 }
 
 // reportMaskedChanges reports new shares in the file that an override keeps from taking effect.
 // The override stays, because the load balancers would disagree until all have the new file.
-func (s *splitOverrides) reportMaskedChanges(old, cfg *config.Config) {
+func (s *Overrides) reportMaskedChanges(old, cfg *config.Config) {
 	before := splitRoutes(old)
 	for label, r := range splitRoutes(cfg) {
 		if shares, o := s.sharesOf(r); o != nil && before[label].Split != nil &&
 			!maps.Equal(before[label].Split, r.Split) && !maps.Equal(shares, r.Split) {
 			text := fmt.Sprintf("route %s keeps %v until backhand split --reset; the file now has %v",
 				label, shares, r.Split)
-			s.agent.log.Warn(text)
-			s.agent.metrics.History().Add(status.Event{State: "split", Why: text})
+			s.opt.Log.Warn(text)
+			s.opt.AddEvent(status.Event{State: "split", Why: text})
 		}
 	}
 }
 
-func (s *splitOverrides) Run(ctx context.Context) { s.table.Replicate(ctx) }
+// Run implements [component.Component].
+func (s *Overrides) Run(ctx context.Context) { s.table.Replicate(ctx) }
 
 // AddStatus reports the overrides that this load balancer cannot apply or may have missed.
-func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
-	routes := splitRoutes(s.agent.config.Load())
+func (s *Overrides) AddStatus(info *status.Info, now time.Time) {
+	routes := splitRoutes(s.opt.Config())
 	for _, label := range slices.Sorted(maps.Keys(routes)) {
 		e, _ := s.table.Get(label)
 		if shares, file := sharesIn(e.Record(now)), routes[label].Split; shares != nil && !file.Allows(shares) {
-			info.Findings = append(info.Findings, newFinding(findingSplit,
+			info.Findings = append(info.Findings, component.NewFinding(findingSplit,
 				fmt.Sprintf("route %s ignores %v, set by %s, because it names a farm that is not in "+
 					"the file's split, %v", label, shares, node.Printable(e.By), file),
 				"add the farm to route.split and reload, or run backhand split --reset; if the "+
-					"shares are for another site, give this route a name of its own"))
+					"shares are for another site, give this route a name of its own", time.Time{}))
 		}
 	}
 	if len(routes) > 0 {
@@ -270,9 +304,9 @@ func (s *splitOverrides) AddStatus(info *status.Info, now time.Time) {
 	}
 }
 
-// describeRoute adds the split of r, if any, to its status. The farm with the largest share stands
+// DescribeRoute adds the split of r, if any, to its status. The farm with the largest share stands
 // for the route.
-func (s *splitOverrides) describeRoute(to *status.Route, r config.Route) {
+func (s *Overrides) DescribeRoute(to *status.Route, r config.Route) {
 	if r.Split == nil {
 		return
 	}

@@ -1,4 +1,4 @@
-package agent
+package splits
 
 import (
 	"fmt"
@@ -11,38 +11,38 @@ import (
 	"backhand/proxy"
 )
 
-// SplitReport is the state of a route with a split on all load balancers.
-type SplitReport struct {
-	Route    string          `json:"route"`
-	Override proxy.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
-	By       string          `json:"by,omitempty"`       // the operator who last set or reset it
-	Nodes    []SplitNode     `json:"load_balancers"`
-	Sides    []SplitSideLoad `json:"farms"`
-	// Unreached are the nodes that did not answer, but show no sign of being load balancers.
-	Unreached []string `json:"unreached_members,omitempty"`
+// Package agent has public counterparts of these types and of Command, and documents their fields.
+
+// Report is the state of a route with a split on all load balancers.
+type Report struct {
+	Route     string      `json:"route"`
+	Override  proxy.Split `json:"override,omitempty"`
+	By        string      `json:"by,omitempty"`
+	Nodes     []Node      `json:"load_balancers"`
+	Sides     []SideLoad  `json:"farms"`
+	Unreached []string    `json:"unreached_members,omitempty"`
 }
 
-// SplitNode is the state of a split on one load balancer.
-type SplitNode struct {
-	Name   string      `json:"name"`
-	Shares proxy.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
-	File   proxy.Split `json:"file,omitempty"`
-	// Problem says why the node has not confirmed the latest change. It is "" if it has.
-	Problem string `json:"problem,omitempty"`
+// Node is the state of a split on one load balancer.
+type Node struct {
+	Name    string      `json:"name"`
+	Shares  proxy.Split `json:"shares,omitempty"`
+	File    proxy.Split `json:"file,omitempty"`
+	Problem string      `json:"problem,omitempty"`
 }
 
-// SplitSideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
+// SideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
 // balancers that answered. Latency is the time to the response headers.
-type SplitSideLoad struct {
+type SideLoad struct {
 	Farm      string  `json:"farm"`
 	Rate      float64 `json:"requests_per_second"`
-	ErrorRate float64 `json:"error_ratio"` // from 0 to 1
+	ErrorRate float64 `json:"error_ratio"`
 	P50       float64 `json:"p50_seconds"`
 	P99       float64 `json:"p99_seconds"`
 }
 
 // buildReports returns the report of one route or, for "", of all that have a split or an override.
-func (s *splitOverrides) buildReports(route string, responses []splitResponse) (all []SplitReport) {
+func (s *Overrides) buildReports(route string, responses []splitResponse) (all []Report) {
 	routes := []string{route}
 	if route == "" {
 		routes = slices.Collect(maps.Keys(*s.byRoute.Load()))
@@ -54,15 +54,15 @@ func (s *splitOverrides) buildReports(route string, responses []splitResponse) (
 	}
 	for _, route := range slices.Compact(routes) {
 		latest, _ := s.table.Get(route)
-		report := SplitReport{Route: route, By: latest.By, Sides: sumSides(route, responses), Nodes: []SplitNode{}}
+		report := Report{Route: route, By: latest.By, Sides: sumSides(route, responses), Nodes: []Node{}}
 		report.Override, _ = proxy.ParseSplit(latest.Value) // nil after a reset
 		for _, r := range responses {
-			isRouted := func(side SplitSideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
+			isRouted := func(side SideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
 			switch {
 			case r.err != nil && !cluster.MayBeLoadBalancer(r.node):
 				report.Unreached = append(report.Unreached, r.node.Name)
 			case r.err != nil:
-				report.Nodes = append(report.Nodes, SplitNode{Name: r.node.Name, Problem: r.err.Error()})
+				report.Nodes = append(report.Nodes, Node{Name: r.node.Name, Problem: r.err.Error()})
 			case r.HasRoute || slices.ContainsFunc(report.Sides, isRouted): // not just other sites
 				report.Nodes = append(report.Nodes, describeSplitNode(route, latest, r))
 			}
@@ -72,9 +72,9 @@ func (s *splitOverrides) buildReports(route string, responses []splitResponse) (
 	return all
 }
 
-func describeSplitNode(route string, latest replicated.Entry, r splitResponse) SplitNode {
+func describeSplitNode(route string, latest replicated.Entry, r splitResponse) Node {
 	file := r.Splits[route]
-	n := SplitNode{Name: r.node.Name, Shares: file, File: file}
+	n := Node{Name: r.node.Name, Shares: file, File: file}
 	value := ""
 	if i := slices.IndexFunc(r.Entries, func(e replicated.Record) bool { return e.Key == route }); i >= 0 {
 		value = r.Entries[i].Value
@@ -98,7 +98,7 @@ func describeSplitNode(route string, latest replicated.Entry, r splitResponse) S
 }
 
 // sumSides adds up the traffic of a route by farm.
-func sumSides(route string, responses []splitResponse) []SplitSideLoad {
+func sumSides(route string, responses []splitResponse) []SideLoad {
 	sums := map[string]*node.TrafficSum{}
 	sumOf := func(farm string) *node.TrafficSum {
 		if sums[farm] == nil {
@@ -114,10 +114,10 @@ func sumSides(route string, responses []splitResponse) []SplitSideLoad {
 			sumOf(t.Farm).Add(&t)
 		}
 	}
-	sides := []SplitSideLoad{}
+	sides := []SideLoad{}
 	for _, farm := range slices.Sorted(maps.Keys(sums)) {
 		sum := sums[farm]
-		side := SplitSideLoad{Farm: farm, Rate: sum.Requests, P50: sum.Wait(0.5).Seconds(), P99: sum.Wait(0.99).Seconds()}
+		side := SideLoad{Farm: farm, Rate: sum.Requests, P50: sum.Wait(0.5).Seconds(), P99: sum.Wait(0.99).Seconds()}
 		if sum.Requests > 0 {
 			side.ErrorRate = sum.Errors / sum.Requests
 		}

@@ -1,4 +1,4 @@
-package agent
+package splits
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ const (
 	formerNameMark = " (under the route's new name)"
 )
 
-// trackedRoute is a route with a split. The JSON keys are part of splitRoutesFile.
+// trackedRoute is a route with a split. The JSON keys are part of RoutesFile.
 type trackedRoute struct {
 	Name   string      `json:"name"`
 	Former []string    `json:"former_names,omitempty"` // the latest first
@@ -52,7 +52,7 @@ func newTrackedRoutes(cfg *config.Config) (routes []*trackedRoute) {
 			Name: r.ProxyRoute().Label(), File: r.Split,
 			Host: r.Host, Path: r.Path, Files: r.Files, Listen: r.Listen,
 		}
-		if isConditional(&r) {
+		if r.When != "" || r.PathRegex != "" || r.HostRegex != "" {
 			sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", r.When, r.PathRegex, r.HostRegex))
 			t.Condition = fmt.Sprintf("%x", sum[:8])
 		}

@@ -1,4 +1,4 @@
-package agent
+package splits
 
 import (
 	"context"
@@ -60,7 +60,7 @@ func newNameOf(route string, responses []splitResponse) (newName string) {
 
 // askUnderAllNames is like askAll, but load balancers that have the route under another name appear
 // to have it under q.Route.
-func (s *splitOverrides) askUnderAllNames(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
+func (s *Overrides) askUnderAllNames(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
 	responses := s.askAll(ctx, q, isEnough)
 	names, releases := otherNames(q.Route, responses)
 	for _, release := range releases[:min(len(releases), maxFormerNames)] {

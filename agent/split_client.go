@@ -1,0 +1,76 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/splits"
+	"backhand/proxy"
+	"backhand/status"
+)
+
+// SplitCommand changes or queries the shares of a route with a split.
+type SplitCommand struct {
+	Route  string `json:"route"`  // its name; in a query, "" selects all routes
+	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
+	Reset  bool   `json:"reset"`
+	User   string `json:"user"`
+	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
+}
+
+// Check validates the command without knowing the routes.
+func (c SplitCommand) Check() (err error) { return splits.Command(c).Check() }
+
+// SplitReport is the state of a route with a split on all load balancers.
+type SplitReport struct {
+	Route    string          `json:"route"`
+	Override proxy.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
+	By       string          `json:"by,omitempty"`       // the operator who last set or reset it
+	Nodes    []SplitNode     `json:"load_balancers"`
+	Sides    []SplitSideLoad `json:"farms"`
+	// Unreached are the nodes that did not answer, but show no sign of being load balancers.
+	Unreached []string `json:"unreached_members,omitempty"`
+}
+
+// SplitNode is the state of a split on one load balancer.
+type SplitNode struct {
+	Name   string      `json:"name"`
+	Shares proxy.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
+	File   proxy.Split `json:"file,omitempty"`
+	// Problem says why the node has not confirmed the latest change. It is "" if it has.
+	Problem string `json:"problem,omitempty"`
+}
+
+// SplitSideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
+// balancers that answered. Latency is the time to the response headers.
+type SplitSideLoad struct {
+	Farm      string  `json:"farm"`
+	Rate      float64 `json:"requests_per_second"`
+	ErrorRate float64 `json:"error_ratio"` // from 0 to 1
+	P50       float64 `json:"p50_seconds"`
+	P99       float64 `json:"p99_seconds"`
+}
+
+// Split runs the command on all agents that can be reached, and returns the resulting state.
+func (c *Client) Split(ctx context.Context, cmd SplitCommand) (all []SplitReport, err error) {
+	err = c.call(ctx, http.MethodPost, "/split", cmd, &all)
+	return all, err
+}
+
+// splitWarnings describes the overrides that reloading cfg would end or apply to another route.
+func (c *Client) splitWarnings(ctx context.Context, cfg *config.Config, view *status.View) []string {
+	if view.Cluster != cfg.Cluster {
+		return nil
+	}
+	var state splits.State
+	if err := c.call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
+		if splits.LegacyWarnings(cfg, view, nil) == nil {
+			return nil
+		}
+		var stored []splits.Report
+		_ = c.call(ctx, http.MethodPost, "/split", SplitCommand{}, &stored) // without it, the warnings stand
+		return splits.LegacyWarnings(cfg, view, stored)
+	}
+	return state.Warnings(cfg)
+}
