@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"bytes"
-	"crypto/tls"
 	"slices"
 	"strings"
 	"time"
@@ -10,34 +8,6 @@ import (
 	"backhand/agent/config"
 	"backhand/status"
 )
-
-// withClientCertificate makes cfg present the client certificate of id, if any, and returns cfg.
-func withClientCertificate(cfg *tls.Config, id config.Identity) *tls.Config {
-	if id.ClientCert != nil {
-		// Certificates alone would be withheld from a server that lists other CAs, such as only the
-		// root of the chain. It is set for sameClientCertificate.
-		cfg.Certificates = []tls.Certificate{id.ClientCert.Pair}
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return &id.ClientCert.Pair, nil
-		}
-	}
-	return cfg
-}
-
-// sameClientCertificate reports whether a and b present the same certificate chain, or none.
-func sameClientCertificate(a, b *tls.Config) bool {
-	return slices.EqualFunc(a.Certificates, b.Certificates, func(x, y tls.Certificate) bool {
-		return slices.EqualFunc(x.Certificate, y.Certificate, bytes.Equal)
-	})
-}
-
-// clientCertificateKey returns a value that changes with the client certificate of id.
-func clientCertificateKey(id config.Identity) string {
-	if id.ClientCert == nil {
-		return ""
-	}
-	return string(bytes.Join(id.ClientCert.Pair.Certificate, nil))
-}
 
 // clientCertificates returns the client certificates of all origins and farms, each file once.
 func clientCertificates(cfg *config.Config) (all []config.Certificate) {

@@ -15,6 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
+	"backhand/agent/internal/clienttls"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
@@ -109,7 +110,7 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 	check, reach := f.Check, f.Reach
 	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
 		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
-		sendProxy: reach.SendProxy, clientCert: clientCertificateKey(reach.Identity),
+		sendProxy: reach.SendProxy, clientCert: clienttls.CertificateKey(reach.Identity),
 	}}
 	if check.Path == "" {
 		hide = nil // there is no path to redact, and hide would retain the whole configuration
@@ -271,11 +272,11 @@ func (cs *healthChecker) stopCheck(m *monitoredMember, addr string) {
 // address may host several sites, none named after the address, so any certificate from a trusted
 // CA is accepted. The name is still verified if the URL contains credentials.
 func healthCheckTLSConfig(id config.Identity, server *url.URL) *tls.Config {
-	cfg := newClientTLS(id)
+	cfg := clienttls.New(id)
 	if _, err := netip.ParseAddr(server.Hostname()); err != nil || id.ServerName != "" || server.User != nil {
 		return cfg
 	}
-	return withClientCertificate(&tls.Config{
+	return clienttls.WithCertificate(&tls.Config{
 		MinVersion: tls.VersionTLS12, InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			opts := x509.VerifyOptions{Roots: id.Roots, Intermediates: x509.NewCertPool()}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"backhand/agent/internal/channel"
+	"backhand/agent/internal/clienttls"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/proxy"
@@ -97,7 +98,7 @@ func (a *Agent) dialAgent(ctx context.Context, to *node.Node) (net.Conn, error) 
 	if err != nil || !to.TLS {
 		return conn, err
 	}
-	cfg := cmp.Or(newClientTLS(a.config.Load().Node.Identity), new(tls.Config))
+	cfg := cmp.Or(clienttls.New(a.config.Load().Node.Identity), new(tls.Config))
 	cfg.ServerName = cmp.Or(cfg.ServerName, to.Addr.Addr().String())
 	secure := tls.Client(conn, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
