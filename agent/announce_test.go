@@ -117,7 +117,7 @@ capacity = CAPACITY
 	}
 	defer again.Close()
 	for range 2 {
-		f.origins.list()[0].origin.Probe(t.Context())
+		f.origins.List()[0].Health.Probe(t.Context())
 	}
 	next("after the origin recovered", "that it is up", func(n *node.Node) bool { return n.Services[0].Ready })
 	f.stop()

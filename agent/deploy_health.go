@@ -11,6 +11,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/health"
 	"backhand/agent/internal/rollout"
 	"backhand/gossip/sampler"
 )
@@ -138,7 +139,7 @@ func (a *Agent) findUnhealthyOrigin(ctx context.Context, answered []string) stri
 // checkOrigin runs the configured health check or, if homePageTimeout is not 0, requests the home
 // page. It uses a new checker, because the regular one's result may date from before the program.
 func (a *Agent) checkOrigin(ctx context.Context, s config.Serve, homePageTimeout time.Duration) (problem string) {
-	check := newOriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
+	check := health.OriginConfig(a.config.Load(), s, a.dnsCache, a.trackCheckDials)
 	if homePageTimeout != 0 {
 		check.Check, check.Timeout = cmp.Or(s.Check, "/"), homePageTimeout
 		check.Good = func(status int) bool { return status < http.StatusInternalServerError }

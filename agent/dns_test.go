@@ -3,7 +3,6 @@ package agent
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -13,12 +12,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"backhand/agent/agenttest"
-	"backhand/agent/internal/dnscache"
 	"backhand/gossip/gossiptest/lab"
 )
-
-// noNames is a resolver for tests that use only IP addresses.
-var noNames = dnscache.New(nil, slog.Default())
 
 // serveAt starts an HTTP server on addr that responds to every request with the given word.
 func serveAt(t *testing.T, addr, word string) *httptest.Server {

@@ -1,15 +1,9 @@
 package agent
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"io"
-	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,10 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"backhand/agent/config"
 	"backhand/agent/farm"
 	"backhand/gossip/gossiptest/lab"
-	"backhand/gossip/sampler"
 )
 
 // The checkable helper starts a web server whose health check fails while the returned flag is
@@ -74,14 +66,8 @@ func TestChecksOfMembersWithoutAnAgent(t *testing.T) {
 	a.good("/athena/update/phys?h=app01,u=up")
 	a.says(phys(`h=app01,f="%u"`), "up\n")
 
-	// A reload keeps an unchanged health check running, and restarts a changed one. If the check is
-	// removed, no member stays marked down.
-	monitored := func(name string) *monitoredMember { return a.healthChecks.members[physicalID{"jobs", name}] }
-	before, gone := monitored("app01"), monitored("gone")
+	// Checks continue after a reload. If the check is removed, no member stays marked down.
 	a.rewrite(text(path)) // the member "gone" moves to another port
-	if monitored("app01") != before || monitored("gone") == gone {
-		t.Error("the reload must keep the unchanged check and restart the changed one")
-	}
 	ill.Store(true)
 	stands("app01", "down GET /health: 500")
 	a.rewrite(text(path + "check_status = [\"500-503\"]\n")) // now 500 passes and 200 fails
@@ -192,49 +178,5 @@ farm = "web"
 			}
 			return nil
 		})
-	}
-}
-
-// This test covers health checks of HTTPS servers that host several sites. The servers listen on an
-// address that the httptest certificate (for example.com and 127.0.0.1) does not cover.
-func TestChecksOfServersWithSeveralSites(t *testing.T) {
-	serve := func(cfg *tls.Config) (*httptest.Server, string) {
-		ln, err := net.Listen("tcp", "127.0.0.2:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		srv := &httptest.Server{Listener: ln, TLS: cfg, Config: &http.Server{Handler: http.NotFoundHandler(), ErrorLog: log.New(io.Discard, "", 0)}}
-		srv.StartTLS()
-		t.Cleanup(srv.Close)
-		return srv, ln.Addr().String()
-	}
-	srv, addr := serve(nil)
-	_, picky := serve(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return &tls.Config{}, nil }})
-	roots := x509.NewCertPool()
-	roots.AddCert(srv.Certificate())
-	for _, row := range []struct {
-		name, url string
-		id        config.Identity
-		why       string // "" means up
-	}{
-		{"an address that the certificate does not cover", "https://" + addr, config.Identity{Roots: roots}, ""},
-		{"the same, with another server_name", "https://" + addr, config.Identity{Roots: roots, ServerName: "x.test"}, "certificate is valid for"},
-		{"the same, with a password", "https://u:secret@" + addr, config.Identity{Roots: roots}, "certificate is valid for"},
-		{"an untrusted CA", "https://" + addr, config.Identity{Roots: x509.NewCertPool()}, "unknown authority"},
-		{"a server that requires SNI", "https://" + picky, config.Identity{Roots: roots}, ""},
-	} {
-		u, err := url.Parse(row.url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		o, err := sampler.NewOrigin(sampler.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
-		if err != nil {
-			t.Fatal(err)
-		}
-		o.Probe(t.Context())
-		ready, why := o.Ready()
-		if ready != (row.why == "") || !strings.Contains(why, row.why) {
-			t.Errorf("%s: up %v, %q, want %q", row.name, ready, why, row.why)
-		}
 	}
 }

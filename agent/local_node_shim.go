@@ -2,8 +2,10 @@ package agent
 
 import (
 	"log/slog"
+	"time"
 
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/health"
 	"backhand/agent/internal/statedir"
 	"backhand/gossip/node"
 )
@@ -22,3 +24,17 @@ func (s persistentState) hasMarker(name string, _ *slog.Logger) bool { return s.
 func (s persistentState) save(name, text string)                     { s.Save(name, text) }
 
 func joinTruncated(all []string) string { return component.JoinTruncated(all) }
+
+type (
+	originMonitor struct{ *health.Origins }
+	localOrigin   struct {
+		service func(time.Time, *node.Snapshot, *slog.Logger) node.Service
+	}
+)
+
+func (m originMonitor) list() (all []localOrigin) {
+	for _, o := range m.List() {
+		all = append(all, localOrigin{o.Service})
+	}
+	return all
+}

@@ -2,10 +2,10 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"net/url"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/health"
 	"backhand/agent/internal/probes"
 	"backhand/gossip/node"
 )
@@ -49,13 +49,5 @@ func (a *Agent) verifyMember(ctx context.Context, m *node.Member) error {
 	}
 	f.Check = config.Check{Interval: probes.Timeout, Fall: 1, Rise: 1}
 	physical := config.Physical{Name: m.Name, URL: server}
-	origin, err := newMonitoredMember(&f, physical, nil, a.dnsCache, nil).newOrigin(m.Replica().Addr)
-	if err != nil {
-		return err
-	}
-	origin.Probe(ctx)
-	if ready, reason := origin.Ready(); !ready {
-		return errors.New(reason)
-	}
-	return nil
+	return health.CheckOnce(ctx, &f, physical, m.Replica().Addr, a.dnsCache)
 }

@@ -74,7 +74,7 @@ max_line = "1200B"
 	}
 	cfg := f.config.Load()
 	rs := &proxyConfigurer{agent: f.Agent}
-	site, err := rs.buildSite(cfg, f.origins.list())
+	site, err := rs.buildSite(cfg, f.origins.List())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ max_line = "1200B"
 	if x == nil || x.ServerName != "x.test" || x.RootCAs == nil || x != y {
 		t.Errorf("the farms are reached by %+v and %+v, want one identity", x, y)
 	}
-	again, err := rs.buildSite(cfg, f.origins.list())
+	again, err := rs.buildSite(cfg, f.origins.List())
 	if err != nil || again.Physicals["x"].TLS != x {
 		t.Errorf("the same configuration gave a different TLS configuration: %v", err)
 	}

@@ -1,4 +1,14 @@
-package agent
+// Package health runs the active health checks of this host's web servers ([Origins]) and of static
+// servers ([Checker]), and follows the DNS records of the latter.
+//
+// These invariants hold:
+//
+//   - A reload keeps an unchanged check and its result. A removed check leaves no member down.
+//   - A check uses the client certificate and the PROXY protocol settings that requests use.
+//   - The results for static servers stay on this agent. Those for origins go into its beats.
+//   - Building a snapshot calls [Checker.ExpandReplicas], so the Checker never waits for a snapshot
+//     while it holds its mutex.
+package health
 
 import (
 	"cmp"
@@ -23,16 +33,17 @@ import (
 	"backhand/gossip/sampler"
 )
 
-// healthChecker runs the active health checks of physicals (check in [[farm]]), and tracks the
+// Checker runs the active health checks of physicals (check in [[farm]]), and tracks the
 // replicas of those that have a host name. Results are not shared with other agents.
-type healthChecker struct {
+type Checker struct {
 	component.Base
-	store                            *farm.Store
-	dnsCache                         *dnscache.Cache
-	wrapDial                         dialWrapper // may be nil
-	snapshot                         func() *node.Snapshot
-	requestSnapshot, waitForSnapshot func()
-	isHolding                        func() bool // reports whether requests wait for a member
+	Store           *farm.Store
+	DNSCache        *dnscache.Cache
+	WrapDial        DialWrapper // may be nil
+	Snapshot        func() *node.Snapshot
+	RequestSnapshot func() // must not block
+	WaitForSnapshot func()
+	IsHolding       func() bool // reports whether requests wait for a member
 
 	inherited     []savedReplicas // from the old process, until the first commit
 	stopFollowing func()          // stops followNames; nil if it is not running
@@ -44,7 +55,7 @@ type healthChecker struct {
 }
 
 // Retire keeps the checks running if held requests wait for their results.
-func (cs *healthChecker) Retire(context.Context) (stays bool) { return cs.isHolding() }
+func (cs *Checker) Retire(context.Context) (stays bool) { return cs.IsHolding() }
 
 // physicalID identifies a physical within a farm.
 type physicalID struct{ farm, name string }
@@ -82,7 +93,8 @@ const (
 	maxCheckTimeout = 10 * time.Second
 )
 
-func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, error) {
+// Prepare implements [component.Component].
+func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 	next := map[physicalID]*monitoredMember{}
 	for i := range cfg.Farm {
 		f := &cfg.Farm[i]
@@ -90,7 +102,7 @@ func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, err
 			if !f.Check.On() && !dnsmembers.HasHostName(p.URL) {
 				continue
 			}
-			m := newMonitoredMember(f, p, cfg.Hide, cs.dnsCache, cs.wrapDial)
+			m := newMonitoredMember(f, p, cfg.Hide, cs.DNSCache, cs.WrapDial)
 			if _, err := m.newOrigin(""); err != nil {
 				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}
@@ -106,7 +118,7 @@ func (cs *healthChecker) Prepare(old, cfg *config.Config) (component.Change, err
 	}}, nil
 }
 
-func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache, wrap dialWrapper) *monitoredMember {
+func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) string, cache *dnscache.Cache, wrap DialWrapper) *monitoredMember {
 	check, reach := f.Check, f.Reach
 	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
 		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
@@ -118,11 +130,11 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 	m.newOrigin = func(addr string) (*sampler.Origin, error) {
 		cfg := sampler.OriginConfig{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
-			Dial: healthCheckDialer(reach, m.url, cache), Timeout: min(max(check.Interval, minCheckTimeout), maxCheckTimeout),
+			Dial: Dialer(reach, m.url, cache), Timeout: min(max(check.Interval, minCheckTimeout), maxCheckTimeout),
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: hide,
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name
-			dial := healthCheckDialer(reach, &url.URL{Host: addr}, cache)
+			dial := Dialer(reach, &url.URL{Host: addr}, cache)
 			cfg.URL = dnsmembers.URL(m.url, addr)
 			cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, addr) }
 		}
@@ -134,9 +146,22 @@ func newMonitoredMember(f *config.Farm, p config.Physical, hide func(string) str
 	return m
 }
 
+// CheckOnce runs the check of f on the replica of p at addr or, for "", on p as a whole.
+func CheckOnce(ctx context.Context, f *config.Farm, p config.Physical, addr string, cache *dnscache.Cache) error {
+	origin, err := newMonitoredMember(f, p, nil, cache, nil).newOrigin(addr)
+	if err != nil {
+		return err
+	}
+	origin.Probe(ctx)
+	if ready, reason := origin.Ready(); !ready {
+		return errors.New(reason)
+	}
+	return nil
+}
+
 // replaceMembers makes next current. Unchanged members keep their checks and results, and those
 // with an unchanged URL keep their replicas.
-func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]*monitoredMember) {
+func (cs *Checker) replaceMembers(g *component.Group, next map[physicalID]*monitoredMember) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for id, old := range cs.members {
@@ -156,7 +181,7 @@ func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]
 	pacers := map[string]*checkPacer{}
 	for id := range next {
 		if pacers[id.farm] == nil {
-			pacers[id.farm] = cmp.Or(cs.pacers[id.farm], newCheckPacer(allDownFunc(cs.snapshot, id.farm)))
+			pacers[id.farm] = cmp.Or(cs.pacers[id.farm], newCheckPacer(allDownFunc(cs.Snapshot, id.farm)))
 		}
 	}
 	cs.group, cs.members, cs.pacers = g, next, pacers
@@ -164,7 +189,7 @@ func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]
 	for _, m := range next {
 		cs.syncChecks(m)
 	}
-	cs.requestSnapshot()
+	cs.RequestSnapshot()
 }
 
 // isChecked reports whether m needs health checks. SRV records with backups get TCP checks by
@@ -172,7 +197,7 @@ func (cs *healthChecker) replaceMembers(g *component.Group, next map[physicalID]
 func (m *monitoredMember) isChecked() bool { return m.key.check.On() || m.replicas.HasBackups() }
 
 // syncChecks starts and stops checks so that m has one per replica, or one for the whole member.
-func (cs *healthChecker) syncChecks(m *monitoredMember) {
+func (cs *Checker) syncChecks(m *monitoredMember) {
 	if !m.isChecked() {
 		for addr := range m.checks {
 			cs.stopCheck(m, addr)
@@ -187,7 +212,7 @@ func (cs *healthChecker) syncChecks(m *monitoredMember) {
 	if len(wanted) == 0 && !dnsmembers.IsSRV(m.url) {
 		wanted[""] = true
 	} else if m.key.check.On() {
-		cs.store.Check(m.key.farm, m.key.name, nil, time.Now()) // replicas have their own results
+		cs.Store.Check(m.key.farm, m.key.name, nil, time.Now()) // replicas have their own results
 	}
 	for addr := range m.checks {
 		if !wanted[addr] {
@@ -206,14 +231,14 @@ func (cs *healthChecker) syncChecks(m *monitoredMember) {
 }
 
 // startCheck starts checking one address of m. An urgent check begins without the usual delay.
-func (cs *healthChecker) startCheck(m *monitoredMember, addr string, urgent bool) {
+func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 	origin, err := m.newOrigin(addr)
 	if err != nil {
 		return // Prepare has validated the settings
 	}
 	if reason := m.replicas.Whole.Failure; addr == "" && reason != "" {
 		// The name is back to one address, which has failed as a replica.
-		cs.store.Check(m.key.farm, m.key.name, errors.New(reason), time.Now())
+		cs.Store.Check(m.key.farm, m.key.name, errors.New(reason), time.Now())
 	}
 	c, pacer := new(healthCheck), cs.pacers[m.key.farm]
 	m.checks[addr] = c
@@ -234,7 +259,7 @@ func (cs *healthChecker) startCheck(m *monitoredMember, addr string, urgent bool
 }
 
 // reportResult stores the latest result of c, unless c has been stopped.
-func (cs *healthChecker) reportResult(m *monitoredMember, addr string, c *healthCheck) {
+func (cs *Checker) reportResult(m *monitoredMember, addr string, c *healthCheck) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if m.checks[addr] != c {
@@ -242,7 +267,7 @@ func (cs *healthChecker) reportResult(m *monitoredMember, addr string, c *health
 	}
 	now := time.Now()
 	m.replicas.Report(addr, c.failReason, now)
-	if f := cs.snapshot().Farm(m.key.farm); f != nil && c.failReason == "" {
+	if f := cs.Snapshot().Farm(m.key.farm); f != nil && c.failReason == "" {
 		for _, o := range f.Members {
 			if o.Node == nil && o.Name == m.key.name && o.Replica().Addr == addr {
 				o.Live.SetContact(node.ContactSucceeded)
@@ -251,20 +276,20 @@ func (cs *healthChecker) reportResult(m *monitoredMember, addr string, c *health
 	}
 	switch {
 	case addr != "":
-		cs.requestSnapshot()
+		cs.RequestSnapshot()
 	case c.failReason != "":
-		cs.store.Check(m.key.farm, m.key.name, errors.New(c.failReason), now)
+		cs.Store.Check(m.key.farm, m.key.name, errors.New(c.failReason), now)
 	default:
-		cs.store.Check(m.key.farm, m.key.name, nil, now)
+		cs.Store.Check(m.key.farm, m.key.name, nil, now)
 	}
 }
 
 // stopCheck ends a check and clears its failure, which nothing would update any more.
-func (cs *healthChecker) stopCheck(m *monitoredMember, addr string) {
+func (cs *Checker) stopCheck(m *monitoredMember, addr string) {
 	m.checks[addr].cancel()
 	delete(m.checks, addr)
 	if addr == "" {
-		cs.store.Check(m.key.farm, m.key.name, nil, time.Now())
+		cs.Store.Check(m.key.farm, m.key.name, nil, time.Now())
 	}
 }
 

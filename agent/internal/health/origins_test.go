@@ -1,4 +1,4 @@
-package agent
+package health
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ import (
 // Health checks must send a PROXY protocol header to an origin that expects one, and to no other
 // server.
 func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
-	origin, other := listenOn(t, "tcp", "127.0.0.1:0"), listenOn(t, "tcp", "127.0.0.1:0")
+	origin, other := listenOnLoopback(t), listenOnLoopback(t)
 	serve := config.Serve{Origin: &url.URL{Scheme: "http", Host: origin.Addr().String()}}
 	const v2 = "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00"
 	for _, row := range []struct {
@@ -34,7 +34,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 		if row.atOrigin {
 			ln = origin
 		}
-		conn, err := healthCheckDialer(serve.Reach, serve.Origin, noNames)(t.Context(), "tcp", ln.Addr().String())
+		conn, err := Dialer(serve.Reach, serve.Origin, noNames)(t.Context(), "tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 }
 
 func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
-	ln := listenOn(t, "tcp", "127.0.0.1:0")
+	ln := listenOnLoopback(t)
 	serves, err := newLocalOrigins(&config.Config{Serve: []config.Serve{{
 		Farm: "web", Capacity: 1, Origin: &url.URL{Scheme: "http", Host: ln.Addr().String()},
 	}}}, nil, noNames, func(dial dnscache.NetDial) dnscache.NetDial { return dial })
@@ -66,7 +66,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 		t.Helper()
 		out.Reset()
 		for range 3 {
-			s.service(time.Now(), nil, log)
+			s.Service(time.Now(), nil, log)
 		}
 		if strings.Count(out.String(), "\n") > 1 {
 			t.Errorf("logged more than once:\n%s", &out)
@@ -76,17 +76,17 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	if got := said(); got != "" {
 		t.Errorf("before the first check: got %s, want no log", got)
 	}
-	s.origin.Probe(t.Context())
+	s.Health.Probe(t.Context())
 	if got := said(); got != "" {
 		t.Errorf("healthy origin: got %s, want no log", got)
 	}
-	s.origin.NoteConnectFailure()
+	s.Health.NoteConnectFailure()
 	if got := said(); !strings.Contains(got, "the origin is down") || !strings.Contains(got, "farm=web") ||
 		!strings.Contains(got, "failed for a request") {
 		t.Errorf("origin went down: unexpected log %q", got)
 	}
 	for range 2 {
-		s.origin.Probe(t.Context())
+		s.Health.Probe(t.Context())
 	}
 	if got := said(); !strings.Contains(got, "recovered") || !strings.Contains(got, "the origin is down") {
 		t.Errorf("origin recovered: unexpected log %q", got)

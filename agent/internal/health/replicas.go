@@ -1,4 +1,4 @@
-package agent
+package health
 
 import (
 	"context"
@@ -33,8 +33,8 @@ type nameState struct {
 	lastProbe time.Time
 }
 
-// expandReplicas replaces each physical that has replicas with one physical per replica.
-func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical {
+// ExpandReplicas replaces each physical that has replicas with one physical per replica.
+func (cs *Checker) ExpandReplicas(listed []node.Physical) []node.Physical {
 	if !slices.ContainsFunc(listed, func(p node.Physical) bool { return dnsmembers.HasHostName(p.URL) }) {
 		return listed
 	}
@@ -47,7 +47,7 @@ func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical 
 		if m := cs.members[physicalID{p.Farm, p.Name}]; m != nil && *m.url == *p.URL {
 			set = &m.replicas
 		} else if dnsmembers.IsSRV(p.URL) && cs.group != nil {
-			set.SetServices(cs.dnsCache.Follow(p.URL.Hostname(), true).Services, time.Now())
+			set.SetServices(cs.DNSCache.Follow(p.URL.Hostname(), true).Services, time.Now())
 		}
 		out = set.Expand(out, p)
 	}
@@ -55,10 +55,10 @@ func (cs *healthChecker) expandReplicas(listed []node.Physical) []node.Physical 
 }
 
 // awaitSRVRecords looks up the SRV names of a new configuration, whose members are down without.
-func (cs *healthChecker) awaitSRVRecords(members map[physicalID]*monitoredMember) {
+func (cs *Checker) awaitSRVRecords(members map[physicalID]*monitoredMember) {
 	pollLookups(context.Background(), func() (pending bool) {
 		for _, m := range members {
-			if dnsmembers.IsSRV(m.url) && cs.dnsCache.Follow(m.url.Hostname(), true).Pending {
+			if dnsmembers.IsSRV(m.url) && cs.DNSCache.Follow(m.url.Hostname(), true).Pending {
 				pending = true
 			}
 		}
@@ -76,7 +76,7 @@ func pollLookups(ctx context.Context, pending func() bool) {
 
 // startFollowing keeps the replicas current in the background, if any member has a host name. At
 // startup it first waits for them, because otherwise the first requests could lose their sessions.
-func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
+func (cs *Checker) startFollowing(g *component.Group, isStartup bool) {
 	if cs.stopFollowing != nil {
 		cs.stopFollowing()
 		cs.stopFollowing = nil
@@ -92,7 +92,7 @@ func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
 	}
 	if isStartup {
 		pollLookups(g.Context(), func() bool { return cs.refreshNames(named) })
-		cs.waitForSnapshot()
+		cs.WaitForSnapshot()
 	}
 	cs.stopFollowing = g.Go(func(ctx context.Context) {
 		for ctx.Err() == nil {
@@ -100,7 +100,7 @@ func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
 			select {
 			case <-ctx.Done():
 			case <-time.After(component.UntilTick(time.Second)):
-			case <-cs.dnsCache.Changed():
+			case <-cs.DNSCache.Changed():
 			}
 		}
 	})
@@ -108,7 +108,7 @@ func (cs *healthChecker) startFollowing(g *component.Group, isStartup bool) {
 
 // refreshNames applies the current DNS records, and reports whether a first lookup or a probe is
 // still running.
-func (cs *healthChecker) refreshNames(members []*monitoredMember) (pending bool) {
+func (cs *Checker) refreshNames(members []*monitoredMember) (pending bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for _, m := range members {
@@ -119,12 +119,12 @@ func (cs *healthChecker) refreshNames(members []*monitoredMember) (pending bool)
 	return pending
 }
 
-func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
+func (cs *Checker) refreshName(m *monitoredMember) (pending bool) {
 	if cs.members[physicalID{m.key.farm, m.key.name}] != m {
 		return false // replaced by a reload
 	}
 	isSRV := dnsmembers.IsSRV(m.url)
-	answer := cs.dnsCache.Follow(m.url.Hostname(), isSRV)
+	answer := cs.DNSCache.Follow(m.url.Hostname(), isSRV)
 	now := time.Now()
 	changed := m.replicas.Expire(now, func(addr string) bool { return cs.isUnreachable(m, addr) })
 	if answer.Version != 0 && (changed || answer.Version != m.version) {
@@ -136,11 +136,11 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 	}
 	if changed {
 		cs.syncChecks(m)
-		cs.requestSnapshot()
+		cs.RequestSnapshot()
 	}
 	allFail := len(m.replicas.Replicas) > 0 && cs.allReplicasFail(m)
 	if allFail {
-		cs.dnsCache.Refresh(m.url.Hostname(), isSRV)
+		cs.DNSCache.Refresh(m.url.Hostname(), isSRV)
 	}
 	if !m.probing && dnsmembers.NeedsFamily(answer.Addrs) && m.isFamilyProbeDue(allFail) {
 		m.probing = true
@@ -150,16 +150,16 @@ func (cs *healthChecker) refreshName(m *monitoredMember) (pending bool) {
 }
 
 // isUnreachable reports whether a request has recently failed to connect to a replica of m.
-func (cs *healthChecker) isUnreachable(m *monitoredMember, addr string) bool {
-	f := cs.snapshot().Farm(m.key.farm)
+func (cs *Checker) isUnreachable(m *monitoredMember, addr string) bool {
+	f := cs.Snapshot().Farm(m.key.farm)
 	return f != nil && slices.ContainsFunc(f.Members, func(o *node.Member) bool {
 		return o.Name == m.key.name && o.Replica().Addr == addr && o.Live.Unreachable(time.Now())
 	})
 }
 
 // allReplicasFail reports whether each listed replica of m is down or was recently unreachable.
-func (cs *healthChecker) allReplicasFail(m *monitoredMember) bool {
-	f, now := cs.snapshot().Farm(m.key.farm), time.Now()
+func (cs *Checker) allReplicasFail(m *monitoredMember) bool {
+	f, now := cs.Snapshot().Farm(m.key.farm), time.Now()
 	return f != nil && !slices.ContainsFunc(f.Members, func(o *node.Member) bool {
 		return o.Physical != nil && o.Name == m.key.name && !o.Physical.Standing.Down &&
 			!o.Live.Unreachable(now) && !dnsmembers.IsMissing(o)
@@ -177,7 +177,7 @@ func (m *monitoredMember) isFamilyProbeDue(allFail bool) bool {
 
 // probeFamilies selects IPv4 if one of its addresses passes the member's health check or, without a
 // check, accepts a connection. Otherwise it tries IPv6. The fixed order makes agents agree.
-func (cs *healthChecker) probeFamilies(ctx context.Context, m *monitoredMember, addrs []netip.Addr) {
+func (cs *Checker) probeFamilies(ctx context.Context, m *monitoredMember, addrs []netip.Addr) {
 	working := dnsmembers.Undecided
 	for _, family := range []dnsmembers.Family{dnsmembers.IPv4, dnsmembers.IPv6} {
 		if m.anyPasses(ctx, family.Filter(addrs)) {
@@ -224,7 +224,8 @@ type savedReplicas struct {
 	Set             dnsmembers.Set
 }
 
-func (cs *healthChecker) HandOver(e *upgrade.Handover) (resume func()) {
+// HandOver implements [component.Component].
+func (cs *Checker) HandOver(e *upgrade.Handover) (resume func()) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	var all []savedReplicas
@@ -237,10 +238,11 @@ func (cs *healthChecker) HandOver(e *upgrade.Handover) (resume func()) {
 	return nil
 }
 
-func (cs *healthChecker) TakeOver(e *upgrade.Handover) { e.Get("replicas", &cs.inherited) }
+// TakeOver implements [component.Component].
+func (cs *Checker) TakeOver(e *upgrade.Handover) { e.Get("replicas", &cs.inherited) }
 
 // restoreReplicas applies the replicas from the old process to members with an unchanged URL.
-func (cs *healthChecker) restoreReplicas() {
+func (cs *Checker) restoreReplicas() {
 	for _, saved := range cs.inherited {
 		if m := cs.members[physicalID{saved.Farm, saved.Name}]; m != nil && m.key.url == saved.URL {
 			if m.replicas = saved.Set; !m.isChecked() {

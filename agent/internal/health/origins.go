@@ -1,4 +1,4 @@
-package agent
+package health
 
 import (
 	"context"
@@ -17,25 +17,25 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/interop"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
 
-// originMonitor is the component that checks the health of the local web servers ([[serve]]).
-type originMonitor struct {
+// Origins is the component that checks the health of the local web servers ([[serve]]).
+type Origins struct {
 	component.Base
-	dnsCache       *dnscache.Cache
-	wrapDial       dialWrapper
-	onHealthChange func()
+	DNSCache *dnscache.Cache
+	WrapDial DialWrapper
+	OnChange func()
 
-	active   atomic.Pointer[[]*localOrigin]
-	prepared []*localOrigin // from the last Prepare, for proxyConfigurer
+	active   atomic.Pointer[[]*Origin]
+	prepared []*Origin
 }
 
-func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, error) {
-	before := o.list()
-	next, err := newLocalOrigins(cfg, before, o.dnsCache, o.wrapDial)
+// Prepare implements [component.Component].
+func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
+	before := o.List()
+	next, err := newLocalOrigins(cfg, before, o.DNSCache, o.WrapDial)
 	if err != nil {
 		return component.Change{}, err
 	}
@@ -52,40 +52,37 @@ func (o *originMonitor) Prepare(old, cfg *config.Config) (component.Change, erro
 		}
 		stopProbes(before, retained)
 		for _, s := range next {
-			s.meter.Configure(node.MeterOptions{
-				Slots: s.cfg.Capacity, Learn: s.cfg.LearnCapacity,
-				Protect: s.cfg.OverloadProtection, Connections: s.cfg.Reach.Connections,
+			s.Meter.Configure(node.MeterOptions{
+				Slots: s.Config.Capacity, Learn: s.Config.LearnCapacity,
+				Protect: s.Config.OverloadProtection, Connections: s.Config.Reach.Connections,
 			}, time.Now())
 			if s.stopChecks == nil {
-				s.stopChecks = g.Go(func(ctx context.Context) { s.origin.Run(ctx, cfg.Gossip.Interval, o.onHealthChange) })
+				s.stopChecks = g.Go(func(ctx context.Context) { s.Health.Run(ctx, cfg.Gossip.Interval, o.OnChange) })
 			}
 		}
-		o.onHealthChange()
+		o.OnChange()
 	}}, nil
 }
 
-// list returns the active origins.
-func (o *originMonitor) list() []*localOrigin {
+// List returns the active origins.
+func (o *Origins) List() []*Origin {
 	if all := o.active.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-// interopOrigin returns the origin of a farm for package interop, or nil.
-func (o *originMonitor) interopOrigin(farm string) *interop.Origin {
-	s := originForFarm(o.list(), farm)
-	if s == nil {
-		return nil
-	}
-	return &interop.Origin{Health: s.origin, Meter: s.meter, Workers: s.cfg.Workers}
-}
+// Prepared returns the origins of the last Prepare, for the Prepare methods of later components.
+func (o *Origins) Prepared() []*Origin { return o.prepared }
 
-// localOrigin is this host's web server for one farm, with its health and request meter.
-type localOrigin struct {
-	cfg          config.Serve
-	origin       *sampler.Origin
-	meter        *node.Meter
+// Find returns the active origin of a farm, or nil.
+func (o *Origins) Find(farm string) *Origin { return originForFarm(o.List(), farm) }
+
+// Origin is this host's web server for one farm, with its health and request meter.
+type Origin struct {
+	Config       config.Serve
+	Health       *sampler.Origin
+	Meter        *node.Meter
 	statusErrLog component.ErrorLog // for the origin's status page
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
@@ -93,34 +90,34 @@ type localOrigin struct {
 
 // newLocalOrigins creates an origin for each [[serve]]. An unchanged one in old is reused with its
 // health state, and a changed one keeps its meter.
-func newLocalOrigins(cfg *config.Config, old []*localOrigin, cache *dnscache.Cache, wrap dialWrapper) ([]*localOrigin, error) {
-	out := make([]*localOrigin, 0, len(cfg.Serve))
+func newLocalOrigins(cfg *config.Config, old []*Origin, cache *dnscache.Cache, wrap DialWrapper) ([]*Origin, error) {
+	out := make([]*Origin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
 		before := originForFarm(old, c.Farm)
-		if before != nil && equalServeConfig(before.cfg, c) {
+		if before != nil && equalServeConfig(before.Config, c) {
 			out = append(out, before)
 			continue
 		}
-		origin, err := sampler.NewOrigin(newOriginConfig(cfg, c, cache, wrap))
+		origin, err := sampler.NewOrigin(OriginConfig(cfg, c, cache, wrap))
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
-		s := &localOrigin{cfg: c, origin: origin}
+		s := &Origin{Config: c, Health: origin}
 		if before != nil {
-			s.meter = before.meter
+			s.Meter = before.Meter
 		} else {
-			s.meter = node.NewMeter(c.Capacity, time.Now())
+			s.Meter = node.NewMeter(c.Capacity, time.Now())
 		}
 		out = append(out, s)
 	}
 	return out, nil
 }
 
-// newOriginConfig returns the settings for the health checks of one [[serve]].
-func newOriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap dialWrapper) sampler.OriginConfig {
+// OriginConfig returns the settings for the health checks of one [[serve]].
+func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) sampler.OriginConfig {
 	return sampler.OriginConfig{
 		Farm: c.Farm, URL: c.Origin, Check: c.Check, Host: c.CheckHost, Hide: cfg.Hide, StatusURL: c.StatusURL,
-		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(healthCheckDialer(c.Reach, c.Origin, cache)),
+		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
 		Timeout: c.CheckTimeout,
 	}
 }
@@ -132,10 +129,10 @@ func equalServeConfig(a, b config.Serve) bool {
 	return sameRoots && reflect.DeepEqual(a, b)
 }
 
-// healthCheckDialer returns the dial function for health checks. If the server expects the PROXY
+// Dialer returns the dial function for health checks. If the server expects the PROXY
 // protocol, it sends a version 2 LOCAL header. Version 1 has only UNKNOWN for this, which Apache
 // rejects, so there the header names the agent as the client.
-func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
+func Dialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
 	dial := cache.WrapDialer(new(net.Dialer))
 	if r.SendProxy == 0 {
 		return dial
@@ -163,38 +160,28 @@ func healthCheckDialer(r config.Reach, server *url.URL, cache *dnscache.Cache) d
 	}
 }
 
-// dialWrapper adds behavior to the dial function of a health check.
-type dialWrapper func(dnscache.NetDial) dnscache.NetDial
+// DialWrapper adds behavior to the dial function of a health check.
+type DialWrapper func(dnscache.NetDial) dnscache.NetDial
 
-// trackCheckDials is a dialWrapper that tells the proxy about each connection, so that the
-// proxy's keep-alive connections cannot starve health checks of the server's workers.
-func (a *Agent) trackCheckDials(dial dnscache.NetDial) dnscache.NetDial {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		return a.handler.DialHealthCheck(network, addr, func() (net.Conn, error) {
-			return dial(ctx, network, addr)
-		})
-	}
-}
-
-func originForFarm(serves []*localOrigin, farm string) *localOrigin {
+func originForFarm(serves []*Origin, farm string) *Origin {
 	for _, s := range serves {
-		if s.cfg.Farm == farm {
+		if s.Config.Farm == farm {
 			return s
 		}
 	}
 	return nil
 }
 
-// service returns the announcement for the farm. snap is the last snapshot, or nil.
-func (s *localOrigin) service(now time.Time, snap *node.Snapshot, log *slog.Logger) node.Service {
-	svc := node.Service{Farm: s.cfg.Farm, Workers: s.cfg.Workers, Weight: s.cfg.Weight}
-	if snap != nil && snap.Farm(s.cfg.Farm) != nil {
-		s.meter.SetFarm(snap.Farm(s.cfg.Farm))
+// Service returns the announcement for the farm. snap is the last snapshot, or nil.
+func (s *Origin) Service(now time.Time, snap *node.Snapshot, log *slog.Logger) node.Service {
+	svc := node.Service{Farm: s.Config.Farm, Workers: s.Config.Workers, Weight: s.Config.Weight}
+	if snap != nil && snap.Farm(s.Config.Farm) != nil {
+		s.Meter.SetFarm(snap.Farm(s.Config.Farm))
 	}
-	s.meter.Read(&svc, now)
-	svc.Ready, svc.Why = s.origin.Ready()
+	s.Meter.Read(&svc, now)
+	svc.Ready, svc.Why = s.Health.Ready()
 	s.logHealth(&svc, log)
-	if busy, workers, ok := s.origin.Busy(); ok {
+	if busy, workers, ok := s.Health.Busy(); ok {
 		svc.Busy = busy
 		if svc.Workers == 0 {
 			svc.Workers = workers
@@ -204,14 +191,14 @@ func (s *localOrigin) service(now time.Time, snap *node.Snapshot, log *slog.Logg
 }
 
 // logHealth logs when the origin or its status page fails or recovers.
-func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
-	log = log.With("farm", s.cfg.Farm)
+func (s *Origin) logHealth(svc *node.Service, log *slog.Logger) {
+	log = log.With("farm", s.Config.Farm)
 	const down = "the origin is down"
 	switch {
 	case svc.Ready:
 		s.healthErrLog.Record(log, down, nil)
 		s.statusErrLog.Record(log, "cannot read status_url; the number of busy workers is unknown",
-			s.origin.StatusError())
+			s.Health.StatusError())
 	case svc.Why != sampler.NotChecked: // the status page is not read while it is down
 		s.healthErrLog.Record(log, down, errors.New(svc.Why))
 	}
@@ -220,22 +207,22 @@ func (s *localOrigin) logHealth(svc *node.Service, log *slog.Logger) {
 // probeNewOrigins checks each new origin once and waits, so that the first beat and the first
 // request see its health. A long check_timeout must not delay a start or an upgrade, so a slow
 // origin stays down until its next check.
-func probeNewOrigins(ctx context.Context, serves []*localOrigin) {
+func probeNewOrigins(ctx context.Context, serves []*Origin) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range serves {
 		if s.stopChecks == nil {
-			wg.Go(func() { s.origin.Probe(ctx) })
+			wg.Go(func() { s.Health.Probe(ctx) })
 		}
 	}
 	wg.Wait()
 }
 
 // stopProbes stops the health checks of the origins in old that are not in kept.
-func stopProbes(old, retained []*localOrigin) {
+func stopProbes(old, retained []*Origin) {
 	for _, s := range old {
-		if s.stopChecks != nil && originForFarm(retained, s.cfg.Farm) != s {
+		if s.stopChecks != nil && originForFarm(retained, s.Config.Farm) != s {
 			s.stopChecks()
 			s.stopChecks = nil
 		}

@@ -1,0 +1,111 @@
+package health
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/farm"
+	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/dnscache"
+	"backhand/gossip/node"
+	"backhand/gossip/sampler"
+)
+
+// This test covers health checks of HTTPS servers that host several sites. The servers listen on an
+// address that the httptest certificate (for example.com and 127.0.0.1) does not cover.
+func TestChecksOfServersWithSeveralSites(t *testing.T) {
+	serve := func(cfg *tls.Config) (*httptest.Server, string) {
+		ln, err := net.Listen("tcp", "127.0.0.2:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		srv := &httptest.Server{Listener: ln, TLS: cfg, Config: &http.Server{Handler: http.NotFoundHandler(), ErrorLog: log.New(io.Discard, "", 0)}}
+		srv.StartTLS()
+		t.Cleanup(srv.Close)
+		return srv, ln.Addr().String()
+	}
+	srv, addr := serve(nil)
+	_, picky := serve(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return &tls.Config{}, nil }})
+	roots := x509.NewCertPool()
+	roots.AddCert(srv.Certificate())
+	for _, row := range []struct {
+		name, url string
+		id        config.Identity
+		why       string // "" means up
+	}{
+		{"an address that the certificate does not cover", "https://" + addr, config.Identity{Roots: roots}, ""},
+		{"the same, with another server_name", "https://" + addr, config.Identity{Roots: roots, ServerName: "x.test"}, "certificate is valid for"},
+		{"the same, with a password", "https://u:secret@" + addr, config.Identity{Roots: roots}, "certificate is valid for"},
+		{"an untrusted CA", "https://" + addr, config.Identity{Roots: x509.NewCertPool()}, "unknown authority"},
+		{"a server that requires SNI", "https://" + picky, config.Identity{Roots: roots}, ""},
+	} {
+		u, err := url.Parse(row.url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		o, err := sampler.NewOrigin(sampler.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.Probe(t.Context())
+		ready, why := o.Ready()
+		if ready != (row.why == "") || !strings.Contains(why, row.why) {
+			t.Errorf("%s: up %v, %q, want %q", row.name, ready, why, row.why)
+		}
+	}
+}
+
+func TestReloadRestartsOnlyChangedChecks(t *testing.T) {
+	fixed := listenOnLoopback(t)
+	load := func() *config.Config {
+		return componenttest.LoadConfig(t, fmt.Sprintf("[[farm]]\nname = 'web'\ncheck = 'tcp'\nmember = ["+
+			"{ name = 'fixed', url = 'http://%v' }, { name = 'moved', url = 'http://%v' }]", fixed.Addr(), listenOnLoopback(t).Addr()))
+	}
+	store, err := farm.New(farm.Config{Self: node.NewID()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	snapshot := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+	checker := &Checker{
+		Store: store, DNSCache: noNames, RequestSnapshot: func() {}, Snapshot: func() *node.Snapshot { return snapshot },
+	}
+	cfg := load()
+	list := componenttest.Run(t, cfg, checker)
+	before := maps.Clone(checker.members)
+	commit, err := list.Prepare(cfg, load())
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit()
+	for name, wantKept := range map[string]bool{"fixed": true, "moved": false} {
+		if id := (physicalID{"web", name}); (checker.members[id] == before[id]) != wantKept {
+			t.Errorf("the check of %s was kept: %v", name, !wantKept)
+		}
+	}
+}
+
+// noNames is a resolver for tests that use only IP addresses.
+var noNames = dnscache.New(nil, slog.Default())
+
+func listenOnLoopback(t *testing.T) net.Listener {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	return ln
+}
