@@ -58,15 +58,14 @@ func TestHandoverOfRelease13(t *testing.T) {
 	}
 
 	sent := r.rollBack(offer, serves)
-	// The wildcard is not configured, and the memberlist peer does not run. Package acme tests the
-	// contents of its files.
+	// The wildcard is not configured, and the memberlist peer does not run. Packages acme and
+	// transports test those parts.
 	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"Members":{[^}]*}`).ReplaceAllString(state, "")
 	r.wantValues("the handover", want, r.receiveMessage(sent),
 		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|Heard`)
 	r.receiveMessage(sent) // the first of two updates
 	r.wantValues("the last message", last, r.receiveMessage(sent), "")
 
-	wantRoundTrip[transportHandover](r, r.valueOf(state, "transports"))
 	wantRoundTrip[upgradeFailure](r, r.valueOf(r.read("upgrade/failed.json"), "failed"))
 	wantRoundTrip[beatPosition](r, r.read("upgrade/beat.json"))
 }

@@ -55,7 +55,7 @@ func (k *keyManager) applyKeyring(ring *wire.Keyring) {
 	k.agent.problems.Resolve(findingKeys, "")
 	k.agent.selfStale.Store(true)
 	k.agent.gossip.SetKeys(ring)
-	k.agent.transports.setMemberlistKeys(ring)
+	k.agent.transports.SetMemberlistKeys(ring)
 }
 
 // Run reloads the key file when it changes, until ctx is done.

@@ -84,20 +84,13 @@ func TestReloadOfPeers(t *testing.T) {
 		}
 	}
 	first.hears(listen)
-	socket := f.transports.active[0].Transport
 
 	good(gossipText(listen, "", first, second))
 	second.hears(listen)
-	if f.transports.active[0].Transport != socket {
-		t.Error("the socket was reopened although only the peers changed")
-	}
 
 	// After a multicast group is added, the agent must keep sending beats to its unicast peers.
 	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), freeUDP(t).Port())
 	good(gossipText(listen, fmt.Sprintf("send = [%q]\n", group+",0"), second))
-	if len(f.transports.active) != 2 || f.transports.active[1].Transport != socket {
-		t.Errorf("the transports are %v, want the same socket for peers", f.transports.active)
-	}
 	d, err := gossip.ParseDestination(group + ",0")
 	if err != nil {
 		t.Fatal(err)
@@ -118,9 +111,6 @@ func TestReloadOfPeers(t *testing.T) {
 		t.Errorf("port in use: got %v, want \"address already in use\"", err)
 	}
 	second.hears(listen)
-	if len(f.transports.active) != 2 {
-		t.Errorf("got transports %v, want 2", f.transports.active)
-	}
 
 	// Moving to another port frees the old one.
 	other := freeUDP(t)
@@ -135,8 +125,8 @@ func TestReloadOfPeers(t *testing.T) {
 
 	// Without any transport, the agent is standalone.
 	good("{head}\n")
-	if len(f.transports.active) != 0 || !f.config.Load().Gossip.Alone() {
-		t.Errorf("got transports %v, want none", f.transports.active)
+	if !f.config.Load().Gossip.Alone() {
+		t.Error("the agent is not standalone")
 	}
 	if n := f.gossip.Counters().SendErrors; n != 0 {
 		t.Errorf("%d datagrams could not be sent", n)

@@ -1,4 +1,12 @@
-package agent
+// Package transports opens the sockets that carry beats and notes, and runs gossip over them.
+//
+// These invariants hold:
+//
+//   - A reload reopens only the transports whose sockets change, and changes nothing if a new one
+//     cannot be opened.
+//   - At startup, a transport that cannot be opened is reported and retried.
+//   - In an upgrade, only one process sends the node's beats at any time.
+package transports
 
 import (
 	"context"
@@ -19,56 +27,58 @@ import (
 	"backhand/gossip/wire"
 )
 
-// transportManager is the component that runs gossip over the configured transports.
-type transportManager struct {
+// Manager is the component that runs gossip over the configured transports.
+type Manager struct {
 	component.Base
-	network  hostnet.Network
-	gossip   *gossip.Gossiper
-	config   func() *config.Config
-	log      *slog.Logger
+	Network hostnet.Network
+	Gossip  *gossip.Gossiper
+	Config  func() *config.Config
+	Log     *slog.Logger
+
 	active   []activeTransport
 	handover *upgrade.Handover // from the old process, if any
 }
 
-func (ts *transportManager) Prepare(old, cfg *config.Config) (component.Change, error) {
+// Prepare implements [component.Component].
+func (ts *Manager) Prepare(old, cfg *config.Config) (component.Change, error) {
 	var saved transportHandover
 	ts.handover.Get("transports", &saved)
 	all, fresh, err := ts.open(cfg, old == nil && !saved.AllOpen)
 	return component.Change{Undo: func() { closeAll(fresh) }, Commit: func(*component.Group) {
-		ts.gossip.SetAccept(cfg.Gossip.Accept)
-		_ = ts.gossip.SetInterval(cfg.Gossip.Interval) // already validated
-		ts.handover.GetRaw("gossip", ts.gossip.TakeOver)
+		ts.Gossip.SetAccept(cfg.Gossip.Accept)
+		_ = ts.Gossip.SetInterval(cfg.Gossip.Interval) // already validated
+		ts.handover.GetRaw("gossip", ts.Gossip.TakeOver)
 		ts.setActive(cfg, all)
 		ts.rejoinMemberlist(saved.Members)
 	}}, err
 }
 
 // Run runs the gossiper, which fails only if it is run twice.
-func (ts *transportManager) Run(ctx context.Context) { _ = ts.gossip.Run(ctx) }
+func (ts *Manager) Run(ctx context.Context) { _ = ts.Gossip.Run(ctx) }
 
 // Repair retries transports that could not be opened at startup.
-func (ts *transportManager) Repair(*component.Group) {
+func (ts *Manager) Repair(*component.Group) {
 	if ts.allOpen() {
 		return
 	}
-	cfg := ts.config()
+	cfg := ts.Config()
 	if all, fresh, err := ts.open(cfg, false); err == nil && len(fresh) > 0 {
 		ts.setActive(cfg, all)
 	}
 }
 
 // Leave sends three leaving beats, and allows one more interval for peers that lost them all.
-func (ts *transportManager) Leave(ctx context.Context) time.Duration {
+func (ts *Manager) Leave(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	ts.gossip.Leave(ctx)
-	if g := &ts.config().Gossip; !g.Alone() {
+	ts.Gossip.Leave(ctx)
+	if g := &ts.Config().Gossip; !g.Alone() {
 		return g.Interval
 	}
 	return 0
 }
 
-func (ts *transportManager) allOpen() bool {
+func (ts *Manager) allOpen() bool {
 	return !slices.ContainsFunc(ts.active, func(c activeTransport) bool { _, is := c.key.(failedTransportKey); return is })
 }
 
@@ -79,25 +89,26 @@ type transportHandover struct {
 }
 
 // HandOver stops gossip: only one process may send a node's beats, and some ports are exclusive.
-func (ts *transportManager) HandOver(e *upgrade.Handover) (resume func()) {
+func (ts *Manager) HandOver(e *upgrade.Handover) (resume func()) {
 	saved := transportHandover{AllOpen: ts.allOpen()}
 	if t := ts.memberlist(); t != nil {
 		saved.Members = t.HandOver()
 	}
-	text, resumeGossip, err := ts.gossip.HandOver()
+	text, resumeGossip, err := ts.Gossip.HandOver()
 	ts.active = nil
 	e.Put("transports", saved).PutRaw("gossip", text, err)
 	return func() {
 		resumeGossip()
-		cfg := ts.config()
+		cfg := ts.Config()
 		all, _, _ := ts.open(cfg, true) // tolerates failures
 		ts.setActive(cfg, all)
 		ts.rejoinMemberlist(saved.Members)
-		ts.gossip.Beat()
+		ts.Gossip.Beat()
 	}
 }
 
-func (ts *transportManager) TakeOver(e *upgrade.Handover) { ts.handover = e }
+// TakeOver implements [component.Component].
+func (ts *Manager) TakeOver(e *upgrade.Handover) { ts.handover = e }
 
 // transportSpec describes a configured transport.
 type transportSpec struct {
@@ -114,18 +125,18 @@ type activeTransport struct {
 
 // configuredTransports returns a transport for each gossip.send destination, one for all
 // gossip.peers, and one for memberlist.
-func (ts *transportManager) configuredTransports(cfg *config.Config) []transportSpec {
+func (ts *Manager) configuredTransports(cfg *config.Config) []transportSpec {
 	g := &cfg.Gossip
 	var all []transportSpec
 	for _, d := range g.Send {
 		sockCfg := gossip.SocketConfig{Destination: d, Interface: g.Interface, Source: g.Source}
 		all = append(all, transportSpec{key: sockCfg, name: fmt.Sprintf("gossip.send %v", d), open: func() (gossip.Transport, error) {
-			return ts.network.OpenGroup(sockCfg)
+			return ts.Network.OpenGroup(sockCfg)
 		}})
 	}
 	if len(g.Peers) > 0 {
 		all = append(all, transportSpec{key: peersKey{g.Listen}, name: "gossip.peers", open: func() (gossip.Transport, error) {
-			return ts.network.OpenUnicast(gossip.UnicastConfig{Listen: g.Listen, Peers: g.Peers, Log: ts.log})
+			return ts.Network.OpenUnicast(gossip.UnicastConfig{Listen: g.Listen, Peers: g.Peers, Log: ts.Log})
 		}})
 	}
 	if g.Memberlist != nil {
@@ -140,7 +151,7 @@ type peersKey struct{ listen netip.AddrPort }
 // open returns the transports for cfg, opening those that are not active. fresh lists the newly
 // opened ones, and is empty on error. If start is set, a transport that fails gets a placeholder
 // and is retried later, since its port may be in use only temporarily.
-func (ts *transportManager) open(cfg *config.Config, start bool) (all []activeTransport, fresh []gossip.Transport, err error) {
+func (ts *Manager) open(cfg *config.Config, start bool) (all []activeTransport, fresh []gossip.Transport, err error) {
 	for _, w := range ts.configuredTransports(cfg) {
 		if i := slices.IndexFunc(ts.active, func(c activeTransport) bool { return c.key == w.key }); i >= 0 {
 			all = append(all, ts.active[i])
@@ -164,6 +175,12 @@ func (ts *transportManager) open(cfg *config.Config, start bool) (all []activeTr
 		all, fresh = append(all, activeTransport{t, w.key}), append(fresh, t)
 	}
 	return all, fresh, nil
+}
+
+func closeAll(all []gossip.Transport) {
+	for _, t := range all {
+		_ = t.Close()
+	}
 }
 
 // failedTransportKey is the key of a failedTransport: the name of the transport that it replaces.
@@ -192,7 +209,7 @@ func (t *failedTransport) Close() error {
 func (t *failedTransport) String() string { return t.name }
 
 // setActive switches gossip to the given transports and closes the others.
-func (ts *transportManager) setActive(cfg *config.Config, all []activeTransport) {
+func (ts *Manager) setActive(cfg *config.Config, all []activeTransport) {
 	ts.active = all
 	list := make([]gossip.Transport, len(all))
 	for i, c := range all {
@@ -202,7 +219,7 @@ func (ts *transportManager) setActive(cfg *config.Config, all []activeTransport)
 		}
 		reconfigureMemberlist(c.Transport, cfg)
 	}
-	ts.gossip.SetTransports(list)
+	ts.Gossip.SetTransports(list)
 }
 
 // memberlistKey is the key of the memberlist transport. Its other settings change in place.
@@ -213,7 +230,7 @@ type memberlistKey struct {
 
 // memberlistSpec describes the memberlist transport. A new one takes over the sockets that it has
 // in common with the current one.
-func (ts *transportManager) memberlistSpec(cfg *config.Config) transportSpec {
+func (ts *Manager) memberlistSpec(cfg *config.Config) transportSpec {
 	g, m := &cfg.Gossip, cfg.Gossip.Memberlist
 	return transportSpec{
 		key: memberlistKey{m.Bind, m.Advertise, m.BeatPort}, name: "gossip.memberlist",
@@ -224,14 +241,14 @@ func (ts *transportManager) memberlistSpec(cfg *config.Config) transportSpec {
 			}
 			return memberlist.Open(memberlist.Config{
 				Cluster: cfg.Cluster, Bind: m.Bind, BeatPort: m.BeatPort, Advertise: m.Advertise, Join: m.Join, Accept: g.Accept,
-				Keys: ring, Log: ts.log, Before: ts.memberlist(),
+				Keys: ring, Log: ts.Log, Before: ts.memberlist(),
 			})
 		},
 	}
 }
 
-// memberlist returns the memberlist transport, or nil. Call it before Run or with reloadMu held.
-func (ts *transportManager) memberlist() *memberlist.Transport {
+// memberlist returns the memberlist transport, or nil.
+func (ts *Manager) memberlist() *memberlist.Transport {
 	for _, c := range ts.active {
 		if t, ok := c.Transport.(*memberlist.Transport); ok {
 			return t
@@ -248,18 +265,19 @@ func reconfigureMemberlist(t gossip.Transport, cfg *config.Config) {
 	}
 }
 
-// setMemberlistKeys applies ring to the memberlist transport, if there is one.
-func (ts *transportManager) setMemberlistKeys(ring *wire.Keyring) {
+// SetMemberlistKeys applies ring to the memberlist transport, if there is one. Calls must be
+// serialized with those of the component methods.
+func (ts *Manager) SetMemberlistKeys(ring *wire.Keyring) {
 	if t := ts.memberlist(); t != nil {
 		t.SetKeys(ring)
 	}
 }
 
 // rejoinMemberlist restores the members known before an upgrade.
-func (ts *transportManager) rejoinMemberlist(members map[string]netip.AddrPort) {
+func (ts *Manager) rejoinMemberlist(members map[string]netip.AddrPort) {
 	if t := ts.memberlist(); t != nil && len(members) > 0 {
 		if err := t.TakeOver(members); err != nil {
-			ts.log.Error("memberlist is not running: restart the agent", "err", err)
+			ts.Log.Error("memberlist is not running: restart the agent", "err", err)
 		}
 	}
 }
