@@ -58,9 +58,10 @@ func TestHandoverOfRelease13(t *testing.T) {
 	}
 
 	sent := r.rollBack(offer, serves)
-	// The wildcard is not configured, and the memberlist peer does not run. Packages acme and
-	// transports test those parts.
-	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"Members":{[^}]*}`).ReplaceAllString(state, "")
+	// The ordered wildcard is not configured, and the memberlist peer does not run. Packages acme
+	// and transports test those parts.
+	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"order":{.*?"key":"[^"]*"}}|,"Members":{[^}]*}`).
+		ReplaceAllString(state, "")
 	r.wantValues("the handover", want, r.receiveMessage(sent),
 		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|Heard`)
 	r.receiveMessage(sent) // the first of two updates
