@@ -94,7 +94,7 @@ func TestReload(t *testing.T) {
 	o := origin(t, "old")
 	serve := "{head}\n[[serve]]\nfarm = \"web\"\norigin = \"%s\"\n"
 	f := start(t, fmt.Sprintf(serve, o.URL), Options{})
-	id, boot := f.state.id, f.state.BootNumber()
+	id, boot := f.state.ID(), f.state.BootNumber()
 	reload := func(text string) error {
 		f.write(text)
 		return f.client().Do(t.Context(), "reload")
@@ -145,7 +145,7 @@ func TestReload(t *testing.T) {
 		if status, _ := f.get("/gone/x"); status != http.StatusServiceUnavailable {
 			t.Errorf("the new route returned %d, want 503", status)
 		}
-		if f.state.id != id || f.state.BootNumber() != boot {
+		if f.state.ID() != id || f.state.BootNumber() != boot {
 			t.Error("the node ID or boot ID changed")
 		}
 		v, err := f.client().View(t.Context())

@@ -374,7 +374,7 @@ func TestAthenaRejectsUpdatesToNodes(t *testing.T) {
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
-	f.snapshot.Store(node.NewSnapshot(node.Parts{Taken: time.Now(), Self: f.state.id, Nodes: []*node.Node{peer}, Live: node.NewLiveSet()}))
+	f.snapshot.Store(node.NewSnapshot(node.Parts{Taken: time.Now(), Self: f.state.ID(), Nodes: []*node.Node{peer}, Live: node.NewLiveSet()}))
 	err := f.Agent.athenaAPI.Update("test", []node.Update{{Name: "www2", Stats: []node.Stat{{Name: "load1", Value: 1}}}})
 	if err == nil || !strings.Contains(err.Error(), `"www2" is a node and reports its own state: push statistics to the agent on its host`) {
 		t.Errorf("updating another node: got %v, want an error that says it reports its own state", err)

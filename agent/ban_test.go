@@ -34,7 +34,7 @@ const (
 
 // sendBans adds entries to the shared table of another host, but not to that of h.
 func (h *simHost) sendBans(to *simHost, entries ...replicated.Record) error {
-	peer := h.agent.nodeByID(to.agent.state.id)
+	peer := h.agent.nodeByID(to.agent.state.ID())
 	return h.agent.channel.Call(h.cluster.ctx, peer, bans.SharedFile, replicated.Message{Records: entries}, nil)
 }
 

@@ -30,7 +30,7 @@ func (a *Agent) newCertificates() *acmeComponent {
 	const message = "certificates"
 	c := &acmeComponent{agent: a}
 	cfg := acme.Config{
-		Self: a.state.id, Log: a.log, ReadFile: readCertificateFile,
+		Self: a.state.ID(), Log: a.log, ReadFile: readCertificateFile,
 		Peers: func() ([]*node.Node, bool) {
 			if !a.channel.Enabled() {
 				return nil, false

@@ -84,22 +84,22 @@ var arrows = map[string]string{
 	"status/internal/clientaddr": "",
 	"status/athena":              "candidacy gossip/node status/internal/clientaddr",
 
-	"agent/internal/replicated": "gossip/node",
+	"agent/internal/replicated": "agent/internal/component gossip/node",
 
-	"agent/internal/bans":      "",
-	"agent/internal/channel":   "gossip/node",
-	"agent/internal/acme":      "agent/internal/channel agent/internal/component agent/internal/dns01 gossip/node status",
-	"agent/internal/dns01":     "agent/internal/component",
-	"agent/internal/dnscache":  "agent/internal/component agent/internal/hostnet",
-	"agent/internal/hostnet":   "agent/internal/tcptable gossip",
-	"agent/internal/probes":    "agent/internal/component gossip/node proxy status",
-	"agent/internal/replica":   "gossip/node",
-	"agent/internal/rollout":   "",
-	"agent/internal/sharedip":  "gossip/node",
-	"agent/internal/spelling":  "",
-	"agent/internal/statefile": "",
-	"agent/internal/tcptable":  "",
-	"agent/internal/upgrade":   "",
+	"agent/internal/bans":       "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
+	"agent/internal/channel":    "gossip/node",
+	"agent/internal/acme":       "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 gossip/node status",
+	"agent/internal/dns01":      "agent/internal/component",
+	"agent/internal/dnscache":   "agent/internal/component agent/internal/hostnet",
+	"agent/internal/hostnet":    "agent/internal/tcptable gossip",
+	"agent/internal/probes":     "agent/internal/component gossip/node proxy status",
+	"agent/internal/dnsmembers": "gossip/node",
+	"agent/internal/rollout":    "",
+	"agent/internal/sharedip":   "gossip/node",
+	"agent/internal/spelling":   "",
+	"agent/internal/statedir":   "agent/internal/upgrade gossip/node",
+	"agent/internal/tcptable":   "",
+	"agent/internal/upgrade":    "",
 
 	"agent/internal/farmguard":  "agent/internal/component agent/internal/probes agent/internal/rollout gossip/node",
 	"agent/internal/routedrift": "gossip/node",
@@ -107,23 +107,30 @@ var arrows = map[string]string{
 	"agent/internal/eventlog": "agent/internal/component gossip/node status",
 	"agent/internal/recent":   "gossip/node proxy",
 
-	"agent/internal/component": "agent/config agent/internal/upgrade status",
+	"agent/internal/clienttls":  "agent/config",
+	"agent/internal/cluster":    "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
+	"agent/internal/health":     "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler",
+	"agent/internal/splits":     "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/spelling agent/internal/statedir gossip/node proxy status",
+	"agent/internal/transports": "agent/config agent/internal/component agent/internal/hostnet agent/internal/upgrade gossip gossip/memberlist gossip/wire",
+
+	"agent/internal/component": "gossip/node agent/config agent/internal/upgrade status",
 	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
 	"agent/internal/tracing":   "agent/config agent/internal/component proxy status",
 	"agent/internal/listeners": "agent/config agent/internal/hostnet agent/internal/upgrade agent/internal/component proxy status",
-	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/replica candidacy gossip/node status/athena",
+	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/dnsmembers candidacy gossip/node status/athena",
 	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
 	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
-	"agent/farm":                     "agent/internal/statefile gossip/node",
+	"agent/farm":                     "agent/internal/statedir gossip/node",
 	"agent/config/internal/document": "agent/internal/spelling gossip/node",
 
 	"agent/config": "agent/config/internal/document agent/internal/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/config agent/farm agent/internal/dnscache agent/internal/replica agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+	"agent": "agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports " +
+		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip agent/internal/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/rollout " +
-		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statefile agent/internal/upgrade " +
+		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
 		"agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
-	"agent/demo": "agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+	"agent/demo": "agent/internal/component agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
 		"proxy status status/athena",
 
 	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
@@ -158,7 +165,7 @@ var testArrows = map[string]string{
 	"agent/internal/dns01/dnstest":           "",
 	"agent/internal/hostnet/hostnettest":     "agent/internal/hostnet gossip",
 	"agent/internal/certtest":                "",
-	"agent/internal/component/componenttest": "agent/config agent/internal/certtest agent/internal/component",
+	"agent/internal/component/componenttest": "candidacy agent/config agent/internal/certtest agent/internal/component",
 	"agent/agenttest":                        "gossip/gossiptest/lab",
 }
 

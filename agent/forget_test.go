@@ -54,7 +54,7 @@ func TestForget(t *testing.T) {
 				other.waitForPeers(1, 0)
 
 				// Restart the forgotten node with the same ID and state directory.
-				id := gone.agent.state.id
+				id := gone.agent.state.ID()
 				gone.start()
 				front.waitForPeers(2, 0)
 				if n := front.agent.Snapshot().Node(id); n == nil || n.State != node.Draining {
@@ -74,7 +74,7 @@ func TestReplacedHostIsNotListedAsLost(t *testing.T) {
 		front.waitForPeers(0, 1)
 		replacement := c.addAgent("web-0", "")
 		front.waitForPeers(1, 0)
-		if front.agent.Snapshot().Node(replacement.agent.state.id) == nil {
+		if front.agent.Snapshot().Node(replacement.agent.state.ID()) == nil {
 			c.t.Error("the new node is not listed")
 		}
 	})

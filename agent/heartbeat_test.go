@@ -308,7 +308,7 @@ func TestNodeIsNotShadowedByItsOwnHeartbeat(t *testing.T) {
 		}
 		*list = append(*list, n.Addr.String())
 	}
-	if len(trusted) != 1 || len(untrusted) != 1 || untrusted[0] != "127.0.0.1:1" || f.Snapshot().Node(f.state.id) == nil {
+	if len(trusted) != 1 || len(untrusted) != 1 || untrusted[0] != "127.0.0.1:1" || f.Snapshot().Node(f.state.ID()) == nil {
 		t.Errorf("got nodes %v and untrusted hosts %v, want one of each", trusted, untrusted)
 	}
 	if f.self.Load().State != node.Up {

@@ -14,7 +14,7 @@ func (a *Agent) measureWork(n *node.Node, s *Standing) {
 	for _, svc := range n.Services {
 		s.Requests, s.Arrivals = s.Requests+svc.InFlight, s.Arrivals+svc.Arrivals
 	}
-	if n.ID != a.state.id {
+	if n.ID != a.state.ID() {
 		return
 	}
 	for _, requests := range a.retired.Requests() {

@@ -136,7 +136,7 @@ func (c *keyCluster) metric(i int, line string) {
 // reason.
 func (c *keyCluster) hop(headers ...string) (int, string) {
 	c.t.Helper()
-	hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http", c.hosts[0].agent.state.id)
+	hop := fmt.Sprintf("Backhand-Hop: v1 %s web 192.0.2.7 http", c.hosts[0].agent.state.ID())
 	res, _ := c.hosts[0].request("10.0.0.2:80", "/", append(headers, hop)...)
 	return res.StatusCode, res.Header.Get("Backhand-Refused")
 }
@@ -237,7 +237,7 @@ func (c *keyCluster) rotate(one, two wire.Key) {
 	c.metric(0, "backhand_nodes_other_key 1")
 	c.keys(2, one, two)
 	c.says("all 3 nodes encrypt with key 2: you can remove key 1", all...)
-	c.metric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.hosts[2].agent.state.id))
+	c.metric(0, fmt.Sprintf("backhand_node_key{id=%q,node=\"www3\"} 2", c.hosts[2].agent.state.ID()))
 
 	c.logf("the first key is removed")
 	c.keys(0, two)

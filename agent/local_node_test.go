@@ -50,7 +50,7 @@ func TestConfigReachesTheBeat(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.run()
-	self := f.Snapshot().Node(f.state.id)
+	self := f.Snapshot().Node(f.state.ID())
 	labels := []node.Label{{Key: "gpu"}, {Key: "rack", Value: "r1"}}
 	if d := cmp.Diff(labels, self.Labels); d != "" || self.Zone != "north" || self.Stats.Speed != 123.5 {
 		t.Errorf("zone %q, speed %v, labels (-want +got):\n%s", self.Zone, self.Stats.Speed, d)
@@ -61,7 +61,7 @@ func TestConfigReachesTheBeat(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.eventually(func() error {
-		n := f.Snapshot().Node(f.state.id)
+		n := f.Snapshot().Node(f.state.ID())
 		if len(n.Labels) > 0 || n.Stats.Speed != f.cpuSpeed || n.Zone != "" {
 			return fmt.Errorf("after removing the settings: got zone %q, labels %v and speed %v, want the defaults", n.Zone, n.Labels, n.Stats.Speed)
 		}
@@ -108,7 +108,7 @@ func TestFarmServiceRateIsLocalPrior(t *testing.T) {
 		Interval: time.Second, Services: []node.Service{{Farm: "web", Ready: true, Slots: 4, Mu: 20}},
 	}
 	f.snapshot.Store(node.NewSnapshot(node.Parts{
-		Taken: now, Self: f.state.id, Nodes: []*node.Node{peer, f.self.Load()}, Live: node.NewLiveSet(),
+		Taken: now, Self: f.state.ID(), Nodes: []*node.Node{peer, f.self.Load()}, Live: node.NewLiveSet(),
 	}))
 	if n := f.describeSelf(now); n.Services[0].Mu != 20 {
 		t.Errorf("Mu is %v, want that of the others until something is known", n.Services[0].Mu)
@@ -127,7 +127,7 @@ func TestSpeedFromBusyStartIsRemeasured(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		a := &Agent{log: quiet, state: persistentState{Dir: s}}
+		a := &Agent{log: quiet, state: s}
 		a.initCPUSpeed()
 		return a.cpuSpeed
 	}

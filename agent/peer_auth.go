@@ -87,7 +87,7 @@ func wireClaim(c *proxy.Claim) wire.Claim {
 
 func (a *Agent) newChannel() *channel.Channel {
 	return channel.New(channel.Config{
-		Self: a.state.id, Keys: func() channel.Keys { return a.keys.ring.Load() }, Node: a.nodeByID, Dial: a.dialAgent,
+		Self: a.state.ID(), Keys: func() channel.Keys { return a.keys.ring.Load() }, Node: a.nodeByID, Dial: a.dialAgent,
 	})
 }
 

@@ -295,7 +295,7 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 	if _, err := statedir.Open(f.dir, time.Now(), log); err == nil {
 		t.Error("a second agent could lock the directory")
 	}
-	for name, want := range map[string]fmt.Stringer{"id": f.state.id, "member": node.Draining} {
+	for name, want := range map[string]fmt.Stringer{"id": f.state.ID(), "member": node.Draining} {
 		if got, err := os.ReadFile(filepath.Join(f.state.Path(), name)); string(got) != want.String()+"\n" {
 			t.Errorf("%s is %q, %v; want %v", name, got, err, want)
 		}

@@ -64,7 +64,7 @@ func (c *routeComparer) AddStatus(info *status.Info, now time.Time) {
 			site += " and further sites"
 		}
 		problem := fmt.Sprintf("the routes for %s differ between %s (%v) and %s",
-			site, self.Name, self.Address, joinTruncated(peers))
+			site, self.Name, self.Address, component.JoinTruncated(peers))
 		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
 			"if the difference is intended"
 		info.Findings = append(info.Findings, component.NewFinding(findingRoutesDiffer, problem, remedy, d.Since))

@@ -280,7 +280,7 @@ func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
 		s.members[4].app.set(brokenAPI)
 		s.waitFor(time.Minute, "errors", func() bool {
 			s.visitor.get(s.fronts[0], "/api/")
-			return farmguard.FindMember(s.fronts[0].agent.Snapshot().Farm("web"), s.members[4].agent.state.id).Live.Failed() >= 3
+			return farmguard.FindMember(s.fronts[0].agent.Snapshot().Farm("web"), s.members[4].agent.state.ID()).Live.Failed() >= 3
 		})
 		s.members[5].app.set(deadRelease)
 		var all []*simDeploy

@@ -45,7 +45,7 @@ func Read(r io.Reader) (Contents, error) {
 	return c, err
 }
 
-// file writes the event file. Unlike package statefile, it leaves the disk space that is reserved
+// file writes the event file. Unlike package statedir, it leaves the disk space that is reserved
 // for the agent's state alone.
 type file struct {
 	path    string
