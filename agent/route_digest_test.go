@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/routedrift"
+	"backhand/candidacy"
+)
+
+// releasedDigests has a paragraph for each configuration: a line of routes, the route digests as a
+// beat carries them, and the access digests.
+//
+// Release 1.3 wrote the digests. This test file and the lines of routes were copied into a checkout
+// of commit 8c3fa37, and this command was run there:
+//
+//	go test ./agent -run TestDigestsMatchRelease -digests.write
+//
+// Add a paragraph in the same way, with the first version that has its settings. Existing digests
+// must never change, because agents of different versions compare them.
+const releasedDigests = "testdata/released_digests.txt"
+
+var writeDigests = flag.Bool("digests.write", false, "add the missing digests to "+releasedDigests)
+
+const digestConfig = `cluster = 'web'
+route = [%s]
+node = { name = 'lb1', zone = 'east', address = '127.0.0.1:8000' }
+serve = [{ farm = 'own', origin = 'http://127.0.0.1:8080' }]
+[[listen]]
+address = '127.0.0.1:8000'
+[[listen]]
+address = '127.0.0.1:8443'
+certificates = [{ cert = '{dir}/site.pem', key = '{dir}/site.key' }]
+client_ca = '{dir}/ca.pem'
+`
+
+// Route digests depend on the names, order and nesting of the fields of config.Route.
+func TestDigestsMatchRelease(t *testing.T) {
+	t.Parallel()
+	golden, err := os.ReadFile(releasedDigests)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parse, covered := newDigestParser(t), map[string]bool{}
+	paragraphs := strings.Split(strings.TrimSpace(string(golden)), "\n\n")
+	for i, paragraph := range paragraphs {
+		routes, want, _ := strings.Cut(paragraph, "\n")
+		cfg := parse(routes)
+		var detector routedrift.Detector
+		detector.SetTable(routeTable(cfg), time.Time{})
+		got := fmt.Sprintf("routes %x\naccess %v", detector.Announce(), cfg.Access.Digests)
+		if *writeDigests && want == "" {
+			paragraphs[i] += "\n" + got
+		} else if got != want {
+			t.Errorf("%s\ngot:\n%s\nwant:\n%s", routes, got, want)
+		}
+		recordSetFields(covered, "Route", reflect.ValueOf(cfg.Route))
+	}
+	for name, isSet := range covered {
+		if !isSet && name != "Route.Source" { // a position, not a setting
+			t.Errorf("no route in %s sets config.%s: add one", releasedDigests, name)
+		}
+	}
+	if *writeDigests {
+		text := strings.Join(paragraphs, "\n\n") + "\n"
+		if err := os.WriteFile(releasedDigests, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// newDigestParser returns a function that parses digestConfig with the given routes.
+func newDigestParser(t *testing.T) func(routes string) *config.Config {
+	dir := t.TempDir()
+	componenttest.NewCA(t).Write(t, dir, "site", 1, "a.test")
+	files := map[string]string{"nets": "192.0.2.0/24", "users": validUser, "page.html": "sorry"}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	env, err := config.System()
+	if err != nil {
+		t.Fatal(err)
+	}
+	env.LookupEnv = func(name string) (string, bool) { return "s3cr3t-value", name == "TOKEN" }
+	return func(routes string) *config.Config {
+		text := strings.ReplaceAll(fmt.Sprintf(digestConfig, routes), "{dir}", dir)
+		cfg, err := config.Parse("f", []byte(text), env, candidacy.Builtin())
+		if err != nil {
+			t.Fatalf("%s\n%v", routes, err)
+		}
+		return cfg
+	}
+}
+
+// recordSetFields adds the exported fields within v to isSet, and marks those that are not zero.
+func recordSetFields(isSet map[string]bool, name string, v reflect.Value) {
+	isSet[name] = isSet[name] || !v.IsZero()
+	switch v = reflect.Indirect(v); v.Kind() {
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			if field.IsExported() {
+				recordSetFields(isSet, name+"."+field.Name, value)
+			}
+		}
+	case reflect.Slice, reflect.Map:
+		for _, element := range v.Seq2() {
+			recordSetFields(isSet, name, element)
+		}
+	}
+}
