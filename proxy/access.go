@@ -20,7 +20,7 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 	}
 	g := &filter.Site{HTTPSPort: s.HTTPSPort, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
 	if s.Routes != nil {
-		g.Networks = s.Routes.networks
+		g.Networks = s.Routes.compiled().networks
 	}
 	open := func(path string) {
 		switch f := old.shared.Users[path]; {
@@ -33,17 +33,17 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 		}
 	}
 	open(s.StatusUsers)
-	for _, r := range s.Routes.list() {
+	for _, r := range s.Routes.compiled().list() {
 		open(r.Users)
 	}
-	g.Limiters = newLimiters(s.Routes.list(), rates)
+	g.Limiters = newLimiters(s.Routes.compiled().list(), rates)
 	return g
 }
 
 // takeNetworks removes the large parts of the allow and deny lists from a compiled route, because a
 // long request retains its routes across reloads. A list that is too long for the audit becomes
 // empty, but not nil.
-func (r *route) takeNetworks() netset.Lists {
+func (r *compiledRoute) takeNetworks() netset.Lists {
 	sets := netset.Lists{Allowed: r.allowed, Denied: r.denied}
 	r.allowed, r.denied = nil, nil
 	for _, list := range []*[]netip.Prefix{&r.Allow, &r.Deny} {
@@ -56,7 +56,7 @@ func (r *route) takeNetworks() netset.Lists {
 
 // deniesAccess reports whether the route's response is an access rule. That excludes a response for
 // all remaining requests, and a status such as 404 for a whole path.
-func deniesAccess(r *route) bool {
+func deniesAccess(r *compiledRoute) bool {
 	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
 }
 

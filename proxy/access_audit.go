@@ -51,13 +51,13 @@ const (
 // search continues without the requests of that route.
 func (s *Site) Bypasses() (all []Bypass) {
 	a := newAccessAudit(s)
-	for _, p := range s.Routes.list() {
+	for _, p := range s.Routes.compiled().list() {
 		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
 			continue
 		}
 		a.found = nil
-		for _, o := range s.Routes.scopes().overlapping(p) {
+		for _, o := range s.Routes.compiled().scopes().overlapping(p) {
 			if len(a.found) < maxBypasses && routesOverlap(p, o) {
 				a.checkShadowing(p, o, kinds)
 			}
@@ -83,7 +83,7 @@ func (k auditKind) combinesBy(c combination) bool {
 
 // isSet reports whether r has a rule of the kind. Other rules count only without a farm. A response
 // for all remaining requests does not count: other routes are meant to precede it.
-func (k auditKind) isSet(r *route) bool {
+func (k auditKind) isSet(r *compiledRoute) bool {
 	if k != otherRules {
 		return r.rules[k] != nil
 	}
@@ -91,7 +91,7 @@ func (k auditKind) isSet(r *route) bool {
 }
 
 // settingsOf returns the sorted names of the settings of the kind that a route has.
-func (k auditKind) settingsOf(r *route) (names []string) {
+func (k auditKind) settingsOf(r *compiledRoute) (names []string) {
 	for i, rule := range r.rules {
 		if rule != nil && (auditKind(i) == k || k == otherRules && !rule.Access) {
 			names = append(names, rule.Setting)
@@ -102,7 +102,7 @@ func (k auditKind) settingsOf(r *route) (names []string) {
 }
 
 // auditKindsOf returns the kinds of r's rules. Beside a refusal, all others are irrelevant.
-func auditKindsOf(r *route) (kinds []auditKind) {
+func auditKindsOf(r *compiledRoute) (kinds []auditKind) {
 	for i, rule := range r.rules {
 		if k := auditKind(i); rule != nil && k.combinesBy(inheritedRoutes) {
 			return []auditKind{k}
@@ -117,7 +117,7 @@ func auditKindsOf(r *route) (kinds []auditKind) {
 }
 
 // replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
-func replacesRoute(r, p *route) bool {
+func replacesRoute(r, p *compiledRoute) bool {
 	return samePaths(r, p) && (admitsKnownClients(r) || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
 
@@ -126,10 +126,12 @@ func isForKnownClients(rule *filter.Rule) bool {
 	return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
 }
 
-func admitsKnownClients(r *route) bool { return slices.ContainsFunc(r.rules, isForKnownClients) }
+func admitsKnownClients(r *compiledRoute) bool {
+	return slices.ContainsFunc(r.rules, isForKnownClients)
+}
 
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
-func (k auditKind) stillApplies(r, p *route) bool {
+func (k auditKind) stillApplies(r, p *compiledRoute) bool {
 	switch {
 	case r == p || r.Inherit == InheritNothing:
 		return true
@@ -140,7 +142,7 @@ func (k auditKind) stillApplies(r, p *route) bool {
 }
 
 // hasSameRule reports whether two routes with an access rule of the kind admit the same requests.
-func (k auditKind) hasSameRule(r, p *route) bool {
+func (k auditKind) hasSameRule(r, p *compiledRoute) bool {
 	return r.rules[k].Filter.(filter.Guard).Identity() == p.rules[k].Filter.(filter.Guard).Identity()
 }
 
@@ -149,19 +151,19 @@ type accessAudit struct {
 	site           *site
 	solver         when.Solver
 	notStatusPage  *when.Condition
-	conditions     map[*route]*when.Condition // see matchCondition
-	pathConditions map[*route]*when.Condition
+	conditions     map[*compiledRoute]*when.Condition // see matchCondition
+	pathConditions map[*compiledRoute]*when.Condition
 	found          []Bypass // for the current route
 
-	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
-	samples     map[[2]*route]*when.Request // see sampleRequest
-	keptMatches map[[2]*route]bool          // see keepsMatch
+	entrances   entranceIndex                       // empty if no route rewrites and no farm has a fallback
+	samples     map[[2]*compiledRoute]*when.Request // see sampleRequest
+	keptMatches map[[2]*compiledRoute]bool          // see keepsMatch
 }
 
 func newAccessAudit(s *Site) *accessAudit {
 	a := &accessAudit{
-		site: newSite(s), conditions: map[*route]*when.Condition{}, pathConditions: map[*route]*when.Condition{},
-		samples: map[[2]*route]*when.Request{}, keptMatches: map[[2]*route]bool{}, notStatusPage: when.All(),
+		site: newSite(s), conditions: map[*compiledRoute]*when.Condition{}, pathConditions: map[*compiledRoute]*when.Condition{},
+		samples: map[[2]*compiledRoute]*when.Request{}, keptMatches: map[[2]*compiledRoute]bool{}, notStatusPage: when.All(),
 	}
 	if s.StatusPath != "" {
 		a.site.normalStatusPath = urlpath.Normalize(s.StatusPath) // also without Site.Status
@@ -183,7 +185,7 @@ func newAccessAudit(s *Site) *accessAudit {
 // protected.
 type bypassQuery struct {
 	kind                auditKind
-	protected, servedBy *route // servedBy is nil for the local origin
+	protected, servedBy *compiledRoute // servedBy is nil for the local origin
 	listener            Listener
 	host                string // a host name, a wildcard or "" for any host
 	condition           *when.Condition
@@ -191,7 +193,7 @@ type bypassQuery struct {
 }
 
 // checkShadowing looks for requests of p that match o first and so lose a rule.
-func (a *accessAudit) checkShadowing(p, o *route, kinds []auditKind) {
+func (a *accessAudit) checkShadowing(p, o *compiledRoute, kinds []auditKind) {
 	for _, k := range kinds {
 		replaces := k.combinesBy(routesInEffect) && k.isSet(o) && compareNarrowness(o, p) > 0
 		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable() && o.Inherit == InheritAccess {
@@ -214,24 +216,24 @@ func (a *accessAudit) checkShadowing(p, o *route, kinds []auditKind) {
 
 // checkOtherHostsAndPorts looks for requests that differ from those of p only in host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
-func (a *accessAudit) checkOtherHostsAndPorts(p *route, kinds []auditKind) {
+func (a *accessAudit) checkOtherHostsAndPorts(p *compiledRoute, kinds []auditKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
-	farms, fallback := a.site.Routes.farmsOf(p), a.site.defaultOrigin
+	farms, fallback := a.site.Routes.compiled().farmsOf(p), a.site.defaultOrigin
 	if p.isTerminal && p.Farm == "" && !refusesPath(p) { // its requests reach no farm
 		farms, fallback = nil, nil
-		for _, heir := range a.site.Routes.servingRoutes(p) {
+		for _, heir := range a.site.Routes.compiled().servingRoutes(p) {
 			farms = append(farms, heir.farms...)
 		}
 	}
 	slices.Sort(farms)
-	overlapping := a.site.Routes.scopes().overlapping(p)
-	servesAll := func(o *route) bool { return o.Farm != "" && routeCovers(o, p) }
+	overlapping := a.site.Routes.compiled().scopes().overlapping(p)
+	servesAll := func(o *compiledRoute) bool { return o.Farm != "" && routeCovers(o, p) }
 	if fallback != nil && !slices.Contains(farms, fallback.Farm) && (p.Farm != "" || slices.ContainsFunc(overlapping, servesAll)) {
 		fallback = nil // the rule protects other farms
 	}
-	others := slices.DeleteFunc(overlapping, func(o *route) bool {
+	others := slices.DeleteFunc(overlapping, func(o *compiledRoute) bool {
 		return !slices.ContainsFunc(o.farms, func(farm string) bool {
 			_, found := slices.BinarySearch(farms, farm)
 			return found
@@ -269,13 +271,13 @@ func (a *accessAudit) mayBeHTTPS(l Listener) bool {
 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
-func (a *accessAudit) listenersOf(routes ...*route) []Listener {
+func (a *accessAudit) listenersOf(routes ...*compiledRoute) []Listener {
 	all := slices.Clone(a.site.Listeners)
 	if len(all) == 0 {
 		all = []Listener{{Port: 80}}
 	}
 	return slices.DeleteFunc(all, func(l Listener) bool {
-		return l.NoClients || slices.ContainsFunc(routes, func(r *route) bool { return !r.listensOn(l.Port) })
+		return l.NoClients || slices.ContainsFunc(routes, func(r *compiledRoute) bool { return !r.listensOn(l.Port) })
 	})
 }
 
@@ -316,7 +318,7 @@ func (a *accessAudit) record(b Bypass) {
 
 // route returns the routes that match a request.
 func (a *accessAudit) route(req *when.Request, l Listener) matchedRoutes {
-	return a.site.Routes.find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
+	return a.site.Routes.compiled().find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
 }
 
 func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
@@ -373,7 +375,7 @@ func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRo
 		if i < 0 {
 			return nil
 		}
-		cause = a.matchCondition(ls.first(func(r *route) bool { return slices.Contains(r.rules, rules[i]) }))
+		cause = a.matchCondition(ls.first(func(r *compiledRoute) bool { return slices.Contains(r.rules, rules[i]) }))
 	}
 	if req.Scheme == "http" && a.mayBeHTTPS(l) {
 		return when.Any(overHTTPS, when.Not(cause))
@@ -383,12 +385,12 @@ func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRo
 
 // blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
 // so only if no inheriting route serves the request first.
-func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *when.Condition {
+func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host string) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
 	if pr.servedBy != nil && pr.servedBy.isTerminal && isExceptionTo(pr.servedBy, obstacle, host) {
 		// The exception has failed because another route of the same list matches before it.
 		var earlier []*when.Condition
-		for _, r := range a.site.Routes.list() {
+		for _, r := range a.site.Routes.compiled().list() {
 			if r.isTerminal && !r.isDenyRule && r.listensOn(pr.listener.Port) &&
 				hostRank(r, host) == hostRank(obstacle, host) && routePrecedes(r, pr.servedBy, host) {
 				earlier = append(earlier, a.matchCondition(r))
@@ -402,7 +404,7 @@ func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *w
 	if pr.kind.stillApplies(obstacle, pr.protected) && pr.servedBy.Farm != "" {
 		return all[0] // an inheriting route would get the rule from it
 	}
-	for _, r := range a.site.Routes.scopes().overlapping(obstacle) {
+	for _, r := range a.site.Routes.compiled().scopes().overlapping(obstacle) {
 		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
 			continue
 		}
@@ -416,7 +418,7 @@ func (a *accessAudit) blockedBy(obstacle *route, pr bypassQuery, host string) *w
 }
 
 // findObstacle returns the first of a request's routes that prevents the bypass, or nil.
-func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *route {
+func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *compiledRoute {
 	served, reached := false, false
 	for _, r := range ls {
 		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
@@ -436,7 +438,7 @@ func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *route {
 	}
 	// The rule survives its replacement if an inheriting route has replaced that in turn.
 	if slices.Contains(slices.Collect(ls.inEffect(pr.kind.isSet)), pr.protected) {
-		inheritor := ls.first(func(r *route) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
+		inheritor := ls.first(func(r *compiledRoute) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
 		return cmp.Or(inheritor, pr.protected)
 	}
 	return nil
@@ -480,7 +482,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 }
 
 // samplePaths returns readable paths that may match two routes.
-func samplePaths(a, b *route) []string {
+func samplePaths(a, b *compiledRoute) []string {
 	prefix := max(a.prefix, b.prefix) // one begins with the other
 	paths := []string{cmp.Or(prefix, "/"), prefix + "/x"}
 	for _, f := range slices.Concat(a.files, b.files) {
@@ -490,7 +492,7 @@ func samplePaths(a, b *route) []string {
 }
 
 // clientOutside returns the condition that a short allow list of p does not admit the client.
-func clientOutside(k auditKind, p *route) *when.Condition {
+func clientOutside(k auditKind, p *compiledRoute) *when.Condition {
 	if k.inheritable() && ruleKinds[k].setting == "allow" && len(p.Allow) > 0 && len(p.Allow) <= maxSolvedNetworks {
 		return when.Not(when.ClientIn(p.Allow))
 	}
@@ -498,14 +500,14 @@ func clientOutside(k auditKind, p *route) *when.Condition {
 }
 
 // matchCondition returns the condition that a request matches the route, apart from its port.
-func (a *accessAudit) matchCondition(r *route) *when.Condition {
+func (a *accessAudit) matchCondition(r *compiledRoute) *when.Condition {
 	if a.conditions[r] == nil {
 		a.conditions[r] = when.All(hostsCondition(r), a.pathCondition(r))
 	}
 	return a.conditions[r]
 }
 
-func (a *accessAudit) pathCondition(r *route) *when.Condition {
+func (a *accessAudit) pathCondition(r *compiledRoute) *when.Condition {
 	if a.pathConditions[r] == nil {
 		a.pathConditions[r] = pathCondition(r)
 	}

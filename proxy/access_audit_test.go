@@ -127,7 +127,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, refusesAll) {
 				continue
 			}
-			for i, r := range site.Routes.list() {
+			for i, r := range site.Routes.compiled().list() {
 				toFallback := e.Chosen != nil && r.Farm == "web" && matchesElsewhere[i](q)
 				for setting, isSet := range map[string]bool{
 					"deny": r.Deny != nil, "allow": r.Allow != nil, "client_cert": r.ClientCert,
@@ -136,7 +136,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 					replaced := slices.ContainsFunc(e.Rules, func(m Met) bool {
 						j := slices.IndexFunc(list, func(o Route) bool { return m.From == "route "+o.Name })
 						return j >= 0 && (m.Key == setting || setting == "answer" && m.Key != "when") &&
-							(m.Key == "client_cert" || withinPaths(site.Routes.list()[j], r))
+							(m.Key == "client_cert" || withinPaths(site.Routes.compiled().list()[j], r))
 					})
 					if !isSet || deniesAccess(r) != (setting == "answer") || !toFallback && !matches[i](q) || replaced {
 						continue
@@ -144,7 +144,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 					if !slices.ContainsFunc(reported, func(b Bypass) bool {
 						// Instead of route i, the audit may report another route that matches the
 						// request, if that route's paths lie within those of route i.
-						standsIn := matches[b.Route](q) && withinPaths(site.Routes.list()[b.Route], r)
+						standsIn := matches[b.Route](q) && withinPaths(site.Routes.compiled().list()[b.Route], r)
 						return (b.Route == i || standsIn) && slices.Contains(b.Settings, setting)
 					}) {
 						t.Fatalf("%+v is served without %s of route %d; reported: %+v", q, setting, i, reported)

@@ -26,14 +26,14 @@ func (s *Site) AccessDigests() map[string]uint16 {
 	}
 	rules := map[string][]string{}
 	fallback := newSite(s).defaultOrigin
-	everything := &route{hostNames: []string{""}}
-	if slices.ContainsFunc(s.Routes.list(), func(r *route) bool { return r.isTerminal && routeCovers(r, everything) }) {
+	everything := &compiledRoute{hostNames: []string{""}}
+	if slices.ContainsFunc(s.Routes.compiled().list(), func(r *compiledRoute) bool { return r.isTerminal && routeCovers(r, everything) }) {
 		fallback = nil
 	}
 	if fallback != nil {
 		rules[fallback.Farm] = nil
 	}
-	for _, r := range s.Routes.list() {
+	for _, r := range s.Routes.compiled().list() {
 		for _, farm := range r.farms {
 			if _, known := rules[farm]; !known {
 				rules[farm] = nil
@@ -43,7 +43,7 @@ func (s *Site) AccessDigests() map[string]uint16 {
 		if rule == "" {
 			continue
 		}
-		farms := s.Routes.farmsOf(r)
+		farms := s.Routes.compiled().farmsOf(r)
 		if fallback != nil && r.Farm == "" && farms == nil {
 			farms = []string{fallback.Farm}
 		}
@@ -63,7 +63,7 @@ func (s *Site) AccessDigests() map[string]uint16 {
 
 // accessOutline describes the scope and the access rules of a route. It begins with + for a route
 // that restricts access and with - for one that only opens. It is "" for all other routes.
-func (r *route) accessOutline() string {
+func (r *compiledRoute) accessOutline() string {
 	outlines, b := map[string]string{}, []byte("+")
 	for _, rule := range r.rules {
 		if rule != nil && rule.Access {

@@ -24,9 +24,9 @@ const (
 )
 
 // matchesOtherRoutes reports whether an interpretation of path may match other routes than found.
-func (rs *Routes) matchesOtherRoutes(found matchedRoutes, s routeSearch, path *urlpath.Path) bool {
+func (rs *routeSet) matchesOtherRoutes(found matchedRoutes, s routeSearch, path *urlpath.Path) bool {
 	return path.FindAmbiguity(func(other string, w urlpath.Quirks) bool {
-		var buf [4]*route
+		var buf [4]*compiledRoute
 		return !slices.Equal(rs.find(buf[:], s, other, w), found)
 	}) != 0
 }
@@ -43,7 +43,7 @@ type ambiguityCheck struct {
 // interpretation is the fate of a request with a normalized path.
 type interpretation struct {
 	routing matchedRoutes
-	via     *route         // the terminal route, the route of the local origin, or nil
+	via     *compiledRoute // the terminal route, the route of the local origin, or nil
 	rules   []*filter.Rule // the access rules, with those of the destination
 	target  destination    // its farm is "" if no member receives the request
 	isValid bool           // the rewrite and the search for rules have succeeded
@@ -58,7 +58,7 @@ func (i interpretation) hasFarmsOf(other interpretation) bool {
 func (c ambiguityCheck) run(found matchedRoutes) error {
 	own, reason := c.interpret(found, c.path.Normalized, urlpath.Parse), tooManyInterpretations
 	w := c.path.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
-		routes := c.site.Routes.find(nil, c.search, path, w)
+		routes := c.site.Routes.compiled().find(nil, c.search, path, w)
 		if slices.Equal(routes, found) {
 			return false
 		}
@@ -127,7 +127,7 @@ func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpat
 		return reason
 	}
 	// The client could also have asked for the rewritten path itself.
-	direct := c.interpret(c.site.Routes.find(nil, c.search, received.path, w), received.path, literalPath)
+	direct := c.interpret(c.site.Routes.compiled().find(nil, c.search, received.path, w), received.path, literalPath)
 	if !own.hasFarmsOf(direct) || direct.via.rewrites() {
 		return otherDestination
 	}
@@ -157,20 +157,20 @@ func (c ambiguityCheck) compareRules(own, other interpretation) string {
 
 func (c ambiguityCheck) requiresHTTPS(routing matchedRoutes) bool {
 	return c.listenerRedirects && (len(routing) == 0 || len(routing[0].Listen) == 0) ||
-		routing.first(func(r *route) bool { return r.Redirect == RedirectHTTPS }) != nil
+		routing.first(func(r *compiledRoute) bool { return r.Redirect == RedirectHTTPS }) != nil
 }
 
-func requestFields(r *route) []Field  { return r.RequestFields }
-func responseFields(r *route) []Field { return r.ResponseFields }
+func requestFields(r *compiledRoute) []Field  { return r.RequestFields }
+func responseFields(r *compiledRoute) []Field { return r.ResponseFields }
 
 func editsSameHeader(a, b Field) bool { return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add }
 
 // editsAll reports whether the routes of a have a counterpart of each header rule of b.
-func editsAll(a, b matchedRoutes, fieldsOf func(*route) []Field, same func(a, b Field) bool) bool {
+func editsAll(a, b matchedRoutes, fieldsOf func(*compiledRoute) []Field, same func(a, b Field) bool) bool {
 	for _, r := range b {
 		for _, want := range fieldsOf(r) {
 			isSame := func(f Field) bool { return same(f, want) }
-			if a.first(func(r *route) bool { return slices.ContainsFunc(fieldsOf(r), isSame) }) == nil {
+			if a.first(func(r *compiledRoute) bool { return slices.ContainsFunc(fieldsOf(r), isSame) }) == nil {
 				return false
 			}
 		}

@@ -16,8 +16,8 @@ import (
 
 // checkedRoutes returns the routes that match path, or an error if the path is ambiguous.
 func checkedRoutes(s *site, path *urlpath.Path) (matchedRoutes, error) {
-	found := s.Routes.find(nil, routeSearch{}, path.Normalized, 0)
-	if !s.Routes.matchesOtherRoutes(found, routeSearch{}, path) {
+	found := s.Routes.compiled().find(nil, routeSearch{}, path.Normalized, 0)
+	if !s.Routes.compiled().matchesOtherRoutes(found, routeSearch{}, path) {
 		return found, nil
 	}
 	return found, ambiguityCheck{site: s, path: path}.run(found)

@@ -366,7 +366,7 @@ func (o *routingCookies) noMemberReason() failure.Reason {
 // member cookie, then the chain. It is not inlined, because few requests need its stack frame.
 //
 //go:noinline
-func (s *site) chooseByCookie(d *decision, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner) {
+func (s *site) chooseByCookie(d *decision, rt *balancedRoute, snap *node.Snapshot, sc *decisionScratch, run chainRunner) {
 	o := sc.routingCookies
 	o.pinned, o.pinnedUnavailable = false, false
 	farm := s.cookieFarm(o, rt, snap)
@@ -383,7 +383,7 @@ func (s *site) chooseByCookie(d *decision, rt *route, snap *node.Snapshot, sc *d
 
 // cookieFarm returns the known farm that a cookie names, or else the route's. The route's chain,
 // forwards and when_empty apply as if the route had named that farm.
-func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *node.Farm {
+func (s *site) cookieFarm(o *routingCookies, rt *balancedRoute, snap *node.Snapshot) *node.Farm {
 	if a := o.firstValid(true); a != nil {
 		if snap.Farm(a.Target) != nil || s.origin(a.Target) != nil || s.reachByFarm[a.Target] != nil {
 			a.result = farmCookie
@@ -404,7 +404,7 @@ func (s *site) cookieFarm(o *routingCookies, rt *route, snap *node.Snapshot) *no
 // "stay" pins only while the member is eligible or draining, and reachable. Otherwise, and on a
 // retry, the request is balanced as if it had no cookie.
 func (s *site) pinToCookieMember(
-	d *decision, cookie *routingCookie, farm *node.Farm, rt *route, snap *node.Snapshot,
+	d *decision, cookie *routingCookie, farm *node.Farm, rt *balancedRoute, snap *node.Snapshot,
 	sc *decisionScratch, run chainRunner,
 ) bool {
 	m, accepts := s.memberByName(cookie.Target, farm, sc)
@@ -487,7 +487,7 @@ func isReachable(m *node.Member, sc *decisionScratch) bool {
 
 // forwardFromPinned follows the forward of an unavailable pinned member. Without one, d is empty.
 func (s *site) forwardFromPinned(
-	d *decision, m *node.Member, farm *node.Farm, rt *route, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
+	d *decision, m *node.Member, farm *node.Farm, rt *balancedRoute, snap *node.Snapshot, sc *decisionScratch, run chainRunner,
 ) {
 	*d = decision{farm: farm}
 	sc.req.Farm, sc.req.Forward = farm, node.Forward{}

@@ -24,11 +24,13 @@ type destination struct {
 }
 
 // rewrites reports whether members can receive another path than the client has sent.
-func (r *route) rewrites() bool { return r.To != "" && (r.template != nil || r.targetDir != r.prefix) }
+func (r *compiledRoute) rewrites() bool {
+	return r.To != "" && (r.template != nil || r.targetDir != r.prefix)
+}
 
 // destinationOf returns the destination of a normalized path that r serves. ok is false if the
 // rewrite rejects the request. For a split, the result names the first farm.
-func (r *route) destinationOf(host, path, query string) (_ destination, ok bool) {
+func (r *compiledRoute) destinationOf(host, path, query string) (_ destination, ok bool) {
 	switch {
 	case !r.rewrites():
 	case r.template == nil:
@@ -44,7 +46,7 @@ func (r *route) destinationOf(host, path, query string) (_ destination, ok bool)
 
 // pathsTo returns the paths that r would send to d.path if it served them. hasArguments reports
 // whether d.query includes the arguments that r adds.
-func (r *route) pathsTo(host string, d destination) (paths []string, hasArguments bool) {
+func (r *compiledRoute) pathsTo(host string, d destination) (paths []string, hasArguments bool) {
 	switch {
 	case !r.rewrites():
 		return []string{d.path}, true
@@ -71,7 +73,7 @@ type inverseTemplate struct {
 
 // invertTemplate returns the inverse of r.template. If the pattern discards a part of the path, as
 // ^/v\d+/(.*) does, the samples include the values that the paths of other routes give that part.
-func (r *route) invertTemplate(guardedPrefixes []string) inverseTemplate {
+func (r *compiledRoute) invertTemplate(guardedPrefixes []string) inverseTemplate {
 	inv := inverseTemplate{Inverse: r.template.Inverse()}
 	inv.samples = inv.Samples(r.prefix)
 	general := slices.Clone(inv.samples)
@@ -93,7 +95,7 @@ func (r *route) invertTemplate(guardedPrefixes []string) inverseTemplate {
 
 // targetScope returns the directory or file on the members that contains the destinations of all
 // requests that r matches and via serves. exact is false if r's paths lead to only a part of it.
-func targetScope(r, via *route) (scope string, exact bool) {
+func targetScope(r, via *compiledRoute) (scope string, exact bool) {
 	switch isNarrower := len(r.prefix) > len(via.prefix); {
 	case !via.rewrites():
 		return max(r.prefix, via.prefix), true // one begins with the other
@@ -106,7 +108,7 @@ func targetScope(r, via *route) (scope string, exact bool) {
 }
 
 // prepareDestinations sets up the lookups of this file.
-func (rs *Routes) prepareDestinations() {
+func (rs *routeSet) prepareDestinations() {
 	rs.destinations = sync.OnceValue(rs.indexDestinations)
 	for _, r := range rs.all {
 		if r.template != nil && r.To != "" {
@@ -126,8 +128,8 @@ func (rs *Routes) prepareDestinations() {
 
 // servingRoutes returns the routes with a farm whose requests can meet the access rules of g, or
 // that would serve the requests that g refuses.
-func (rs *Routes) servingRoutes(g *route) []*route {
-	found := slices.DeleteFunc(rs.scopes().overlapping(g), func(r *route) bool {
+func (rs *routeSet) servingRoutes(g *compiledRoute) []*compiledRoute {
+	found := slices.DeleteFunc(rs.scopes().overlapping(g), func(r *compiledRoute) bool {
 		return r.Farm == "" || !routesOverlap(g, r) || hostsWithRulesOf(g, r) == nil
 	})
 	if g.Farm != "" {
@@ -137,7 +139,7 @@ func (rs *Routes) servingRoutes(g *route) []*route {
 }
 
 // hostsWithRulesOf returns the hosts for which the order of g and r lets g guard r's requests.
-func hostsWithRulesOf(g, r *route) (hosts []string) {
+func hostsWithRulesOf(g, r *compiledRoute) (hosts []string) {
 	for _, host := range commonHosts(g, r) {
 		isPassed := !g.isTerminal || refusesPath(g)
 		if isFirst := routePrecedes(g, r, host); g == r || isFirst && isPassed || !isFirst && r.Inherit == InheritAccess {
@@ -145,4 +147,13 @@ func hostsWithRulesOf(g, r *route) (hosts []string) {
 		}
 	}
 	return hosts
+}
+
+// reversiblePrefixes returns the route's path and the path that replaces it for members, without
+// trailing slashes. Both are "" for a rewrite with captures, which responses cannot reverse.
+func (r *compiledRoute) reversiblePrefixes() (public, target string) {
+	if r.template != nil {
+		return "", ""
+	}
+	return r.prefix, r.to
 }

@@ -19,7 +19,7 @@ import (
 const maxAliases = 32
 
 // farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
-func (a *accessAudit) farmsReachedBy(r *route) []string {
+func (a *accessAudit) farmsReachedBy(r *compiledRoute) []string {
 	farms := slices.Clone(r.farms)
 	for i := 0; i < len(farms) && r != a.site.originRoute; i++ {
 		for _, next := range a.site.Fallbacks[farms[i]] {
@@ -32,12 +32,12 @@ func (a *accessAudit) farmsReachedBy(r *route) []string {
 }
 
 // checkDestinations looks for other URLs that lead to the destinations that p protects.
-func (a *accessAudit) checkDestinations(p *route) {
+func (a *accessAudit) checkDestinations(p *compiledRoute) {
 	kinds := guardKindsOf(p)
 	if len(kinds) == 0 || a.entrances.groups == nil {
 		return
 	}
-	serving := a.site.Routes.servingRoutes(p)
+	serving := a.site.Routes.compiled().servingRoutes(p)
 	if o := a.site.originRoute; o != nil && (!p.isTerminal || refusesPath(p)) {
 		serving = append(serving, o)
 	}
@@ -46,7 +46,7 @@ func (a *accessAudit) checkDestinations(p *route) {
 			continue
 		}
 		for _, o := range a.findEntrances(p, via, kinds) {
-			keepsPath := !o.rewrites() && !via.rewrites() || o.route == via && via.template == nil
+			keepsPath := !o.rewrites() && !via.rewrites() || o.compiledRoute == via && via.template == nil
 			if len(a.found) == maxBypasses {
 				return
 			} else if keepsPath && !o.isFallback {
@@ -55,7 +55,7 @@ func (a *accessAudit) checkDestinations(p *route) {
 				continue
 			}
 			for _, k := range kinds {
-				if g := (guard{p, via, k}); !g.isReplacedBy(o.route, o.route) {
+				if g := (guard{p, via, k}); !g.isReplacedBy(o.compiledRoute, o.compiledRoute) {
 					a.checkEntrance(g, o)
 				}
 			}
@@ -77,28 +77,28 @@ type destinationQuery struct {
 // and port, and then with those of other hosts and ports.
 func (a *accessAudit) checkEntrance(g guard, o entrance) {
 	p := g.route
-	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.route}, guard: g, entrance: o}
-	if !inheritsAtDestination(o.route) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.route) {
-		for _, q.listener = range a.listenersOf(p, g.via, o.route) {
+	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.compiledRoute}, guard: g, entrance: o}
+	if !inheritsAtDestination(o.compiledRoute) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.compiledRoute) {
+		for _, q.listener = range a.listenersOf(p, g.via, o.compiledRoute) {
 			q.protectedPort = q.listener.Port
 			a.runDestinationQuery(q)
 		}
 	}
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
-	if hidesPath(p) || hasSameHosts && len(a.site.Routes.byPort) == 0 ||
-		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.route) {
+	if hidesPath(p) || hasSameHosts && len(a.site.Routes.compiled().byPort) == 0 ||
+		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.compiledRoute) {
 		return
 	}
 	hosts := []string{""}
 	if !hasSameHosts {
-		hosts = a.protectedHosts(g, o.route)
+		hosts = a.protectedHosts(g, o.compiledRoute)
 	}
 	q.otherHostOrPort = true
-	for _, q.listener = range a.listenersOf(o.route) {
+	for _, q.listener = range a.listenersOf(o.compiledRoute) {
 		for _, l := range a.listenersOf(p, g.via) {
 			for _, q.protectedHost = range hosts {
 				isSamePort := l.Port == q.listener.Port
-				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.site.Routes.byPort) > 0 {
+				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.site.Routes.compiled().byPort) > 0 {
 					a.runDestinationQuery(q)
 				}
 			}
@@ -108,7 +108,7 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 
 // protectedHosts returns a host of the guard that o serves too and one that it does not, as far as
 // they exist.
-func (a *accessAudit) protectedHosts(g guard, o *route) (hosts []string) {
+func (a *accessAudit) protectedHosts(g guard, o *compiledRoute) (hosts []string) {
 	all := hostsWithRulesOf(g.route, g.via)
 	for _, isServed := range [...]bool{true, false} {
 		i := slices.IndexFunc(all, func(h string) bool { return o.matchesHost(h) == isServed })
@@ -128,7 +128,7 @@ func capturesKeep(g guard, o entrance) bool {
 
 // matchesEveryAlias reports whether the guard's route also matches each request of o that leads to
 // one of its destinations. checkShadowing covers such requests.
-func (a *accessAudit) matchesEveryAlias(g guard, o *route) bool {
+func (a *accessAudit) matchesEveryAlias(g guard, o *compiledRoute) bool {
 	p := g.route
 	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
 		return false
@@ -137,11 +137,11 @@ func (a *accessAudit) matchesEveryAlias(g guard, o *route) bool {
 }
 
 // keepsMatch reports whether the rewrite of via is irrelevant to the files and condition of r.
-func (a *accessAudit) keepsMatch(r, via *route) bool {
+func (a *accessAudit) keepsMatch(r, via *compiledRoute) bool {
 	if !via.rewrites() {
 		return true
 	}
-	keeps, known := a.keptMatches[[2]*route{r, via}]
+	keeps, known := a.keptMatches[[2]*compiledRoute{r, via}]
 	if !known {
 		paths := pathsFor(via, []string{via.prefix + "/x"})
 		keeps = len(paths) > 0 && !slices.ContainsFunc(paths, func(path string) bool {
@@ -151,7 +151,7 @@ func (a *accessAudit) keepsMatch(r, via *route) bool {
 			dir := rest[:strings.LastIndexByte(rest, '/')+1]
 			return rest == "" || !a.solver.IgnoresBeginning(segmentCondition(r), alias.From+dir, alias.To+dir)
 		})
-		a.keptMatches[[2]*route{r, via}] = keeps
+		a.keptMatches[[2]*compiledRoute{r, via}] = keeps
 	}
 	return keeps
 }
@@ -188,7 +188,7 @@ type aliasExample struct {
 // aliasesOf returns the beginnings by which the paths of the entrance and of the protected requests
 // differ. It derives them from a few destinations that both routes may have.
 func (a *accessAudit) aliasesOf(q destinationQuery) (aliases []aliasExample) {
-	p, via, o := q.protected, q.guard.via, q.entrance.route
+	p, via, o := q.protected, q.guard.via, q.entrance.compiledRoute
 	host := "example.com"
 	protectedPaths := samplePaths(p, via)
 	if req := a.sampleRequest(p, via); req != nil {
@@ -229,7 +229,7 @@ func aliasBetween(from, to string) when.Alias {
 }
 
 // pathsFor returns the paths that match the pattern of r's template, followed by its samples.
-func pathsFor(r *route, paths []string) []string {
+func pathsFor(r *compiledRoute, paths []string) []string {
 	if r.template == nil {
 		return paths
 	}
@@ -238,7 +238,7 @@ func pathsFor(r *route, paths []string) []string {
 }
 
 // sampleDestinations returns the destinations of pathsFor(r, paths).
-func sampleDestinations(r *route, host string, paths []string) (all []destination) {
+func sampleDestinations(r *compiledRoute, host string, paths []string) (all []destination) {
 	for _, path := range pathsFor(r, paths) {
 		if d, ok := r.destinationOf(host, cmp.Or(path, "/"), ""); ok {
 			all = append(all, d)
@@ -248,8 +248,8 @@ func sampleDestinations(r *route, host string, paths []string) (all []destinatio
 }
 
 // sampleRequest returns a request that matches two routes, or nil.
-func (a *accessAudit) sampleRequest(r, via *route) *when.Request {
-	req, known := a.samples[[2]*route{r, via}]
+func (a *accessAudit) sampleRequest(r, via *compiledRoute) *when.Request {
+	req, known := a.samples[[2]*compiledRoute{r, via}]
 	if !known {
 		goals, hints := a.initialGoals(bypassQuery{kind: otherRules, protected: r, servedBy: via, otherHostOrPort: true, condition: when.All()})
 		hints["host"] = append(sampleHosts(r, via), "example.com")
@@ -257,13 +257,13 @@ func (a *accessAudit) sampleRequest(r, via *route) *when.Request {
 		if req != nil && !strings.HasPrefix(req.Path, "/") {
 			req = nil
 		}
-		a.samples[[2]*route{r, via}] = req
+		a.samples[[2]*compiledRoute{r, via}] = req
 	}
 	return req
 }
 
 // sampleHosts returns a host name for the first names or wildcards of each route.
-func sampleHosts(routes ...*route) (hosts []string) {
+func sampleHosts(routes ...*compiledRoute) (hosts []string) {
 	for _, r := range routes {
 		for _, h := range r.hosts()[:min(len(r.Host), maxScannedHosts)] {
 			hosts = append(hosts, strings.Replace(h, "*", "www", 1))
@@ -275,7 +275,7 @@ func sampleHosts(routes ...*route) (hosts []string) {
 // findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
 // router disagrees about either request, the search continues without the route that interferes.
 func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Verdict) {
-	p, via, o := q.protected, q.guard.via, q.entrance.route
+	p, via, o := q.protected, q.guard.via, q.entrance.compiledRoute
 	goals, hints := a.initialGoals(bypassQuery{otherRules, o, o, q.listener, "", a.matchCondition(o), true})
 	var hosts []*when.Condition
 	for _, host := range hostsWithRulesOf(p, via) {
@@ -329,7 +329,7 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 
 // findProtectionObstacle reports whether the query's guard protects the destination of a request.
 // If not, it returns the route that is the cause, or nil.
-func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *route, d destination) (_ *route, isGuarded bool) {
+func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *compiledRoute, d destination) (_ *compiledRoute, isGuarded bool) {
 	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
 	found, access := a.site.findProtected(nil, search, req.Path, 0)
 	if found.via == q.guard.via && slices.Contains(found.appendGuards(nil, access), q.guard) {
@@ -341,7 +341,7 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 	if refusesPath(q.protected) && found.refusal != nil && found.refusal != q.protected {
 		return found.refusal, false
 	}
-	return access.first(func(r *route) bool {
+	return access.first(func(r *compiledRoute) bool {
 		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || r.Farm != "" && r != found.via && r.Inherit != InheritAccess)
 	}), false
 }
@@ -349,14 +349,14 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 // avoidEntranceObstacle returns nil if the entrance serves a request without the guard's rule, and
 // otherwise a condition that excludes the cause.
 func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Request) *when.Condition {
-	o, ls := q.entrance.route, a.route(req, q.listener)
+	o, ls := q.entrance.compiledRoute, a.route(req, q.listener)
 	routing, access := ls.split()
-	obstacle := routing.first(func(r *route) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
+	obstacle := routing.first(func(r *compiledRoute) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
 	if obstacle == nil && !slices.Contains(routing, o) && o != a.site.originRoute {
 		return when.Any() // a route with path parameters, which matchCondition only approximates
 	}
 	if obstacle == nil {
-		obstacle = access.first(func(r *route) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
+		obstacle = access.first(func(r *compiledRoute) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
 	}
 	if obstacle != nil && obstacle.isTerminal && isExceptionTo(o, obstacle, req.Host) {
 		return when.Not(a.blockedBy(obstacle, q.bypassQuery, req.Host))
@@ -390,7 +390,7 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls m
 }
 
 // withQueryOf returns a copy of req that has the query of d, if r has set one.
-func withQueryOf(req *when.Request, r *route, d destination) *when.Request {
+func withQueryOf(req *when.Request, r *compiledRoute, d destination) *when.Request {
 	rewritten := *req
 	if r.template != nil && d.query != "" {
 		fields := replacedQuery{RequestValues: req.Fields}

@@ -15,12 +15,12 @@ import (
 // A route with InheritAccess also gets the access rules of all other URLs, on the same host and
 // port, that lead to its request's destination. Bypasses reports the same rules for other routes.
 
-func inheritsAtDestination(r *route) bool {
+func inheritsAtDestination(r *compiledRoute) bool {
 	return r != nil && r.Farm != "" && r.Inherit == InheritAccess
 }
 
 // checksDestination reports whether the requests of r may get the rules of their destination.
-func checksDestination(r *route) bool {
+func checksDestination(r *compiledRoute) bool {
 	return inheritsAtDestination(r) || r.Farm != "" && r.template != nil
 }
 
@@ -44,16 +44,16 @@ func areSameRules(a, b []*filter.Rule) bool {
 		!slices.ContainsFunc(b, func(r *filter.Rule) bool { return !hasSameRule(a, r) })
 }
 
-func declaresOpen(r *route) bool { return r.Inherit == InheritNothing }
+func declaresOpen(r *compiledRoute) bool { return r.Inherit == InheritNothing }
 
 // refusesPath reports whether the route denies access, or hides a path with a status such as 404.
-func refusesPath(r *route) bool { return r.Answer/100 == 4 && !r.matchesAllPaths() }
+func refusesPath(r *compiledRoute) bool { return r.Answer/100 == 4 && !r.matchesAllPaths() }
 
 // hidesPath reports whether the route refuses a path with a response that routes do not inherit.
-func hidesPath(r *route) bool { return refusesPath(r) && !deniesAccess(r) }
+func hidesPath(r *compiledRoute) bool { return refusesPath(r) && !deniesAccess(r) }
 
 // guardKindsOf returns the kinds of r's rules that protect a destination.
-func guardKindsOf(r *route) []auditKind {
+func guardKindsOf(r *compiledRoute) []auditKind {
 	if hidesPath(r) {
 		isAnswer := func(rule *filter.Rule) bool { return rule != nil && rule.Setting == "answer" }
 		return []auditKind{auditKind(slices.IndexFunc(r.rules, isAnswer))}
@@ -65,17 +65,19 @@ func guardKindsOf(r *route) []auditKind {
 }
 
 // testsSegments reports whether r selects paths by more than their prefix.
-func testsSegments(r *route) bool { return len(r.files) > 0 || r.when != nil && r.when.TestsPath() }
+func testsSegments(r *compiledRoute) bool {
+	return len(r.files) > 0 || r.when != nil && r.when.TestsPath()
+}
 
 // protectsDestinations reports whether the rules of r protect the destinations of the requests that
 // via serves. If via sends all paths to one page, a rule for only some of them does not.
-func protectsDestinations(r, via *route) bool {
+func protectsDestinations(r, via *compiledRoute) bool {
 	return r == via || via.template == nil || via.template.UsesPath() || len(r.prefix) <= len(via.prefix) && !testsSegments(r)
 }
 
 // guard is a rule that protects the destinations of the requests that via serves.
 type guard struct {
-	route, via *route
+	route, via *compiledRoute
 	kind       auditKind
 }
 
@@ -84,7 +86,7 @@ func (g guard) rule() *filter.Rule { return g.route.rules[g.kind] }
 // isReplacedBy reports whether r, one of the routes of a request that servedBy serves, has the
 // rule or deliberately replaces it. As with inheritance, only a route whose destinations lie within
 // the protected ones replaces a rule.
-func (g guard) isReplacedBy(r, servedBy *route) bool {
+func (g guard) isReplacedBy(r, servedBy *compiledRoute) bool {
 	k, p := g.kind, g.route
 	if r == p {
 		return r == servedBy || !hidesPath(p)
@@ -93,7 +95,7 @@ func (g guard) isReplacedBy(r, servedBy *route) bool {
 }
 
 // isOverriddenBy is the part of isReplacedBy that does not depend on the value of the rule.
-func (g guard) isOverriddenBy(r, servedBy *route) bool {
+func (g guard) isOverriddenBy(r, servedBy *compiledRoute) bool {
 	k, p := g.kind, g.route
 	switch isHidden := hidesPath(p); {
 	case isHidden && r != servedBy:
@@ -119,9 +121,9 @@ func (g guard) condition() string {
 // protectedRequest is the result of routing a request in order to learn the rules that protect its
 // destination. Routes that respond themselves must not hide the rules behind them.
 type protectedRequest struct {
-	via        *route // serves the request; nil if nothing does
-	refusal    *route // may be nil
-	numRouting int    // see appendRules
+	via        *compiledRoute // serves the request; nil if nothing does
+	refusal    *compiledRoute // may be nil
+	numRouting int            // see appendRules
 }
 
 // findProtected also returns the routes whose access rules apply, in the memory of buf.
@@ -129,12 +131,12 @@ func (s *site) findProtected(
 	buf matchedRoutes, search routeSearch, path string, w urlpath.Quirks,
 ) (p protectedRequest, access matchedRoutes) {
 	var routing matchedRoutes
-	for _, search.skip = range [...]func(*route) bool{
+	for _, search.skip = range [...]func(*compiledRoute) bool{
 		nil,
-		func(r *route) bool { return r.isTerminal && r.Farm == "" && !refusesPath(r) },
-		func(r *route) bool { return r.isTerminal && r.Farm == "" },
+		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" && !refusesPath(r) },
+		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" },
 	} {
-		routing, access = s.Routes.find(buf, search, path, w).split()
+		routing, access = s.Routes.compiled().find(buf, search, path, w).split()
 		p.via, p.numRouting = routing.terminal(), len(routing)
 		if p.via == nil {
 			p.via = s.originRoute
@@ -183,7 +185,7 @@ func newArrival(x *exchange, s *site) arrival {
 	if x.rewrittenPath != nil {
 		a.target, a.query = urlpath.Parse(x.upstreamPath()), strings.TrimPrefix(headers.UnsafeString(x.upstreamQuery()), "?")
 	}
-	if s.Routes.hasConditions {
+	if s.Routes.compiled().hasConditions {
 		a.search.req = x.conditionRequest(a.search.host)
 		a.search.req.Query, x.conditionReq.RawQuery = a.query, a.query
 	}
@@ -220,15 +222,15 @@ func (a arrival) inherits() bool {
 // appendTargetRules appends the access rules of each other way in which a client of this host and
 // port can reach the target of a rewrite with captures.
 func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	rs, own, passed := a.site.Routes, a.routing.terminal(), rules
+	rs, own, passed := a.site.Routes.compiled(), a.routing.terminal(), rules
 	if own.Inherit == InheritNothing || !rs.destinations().hasGuards {
 		return rules, nil
 	}
 	var err error
-	known := map[*route][]*filter.Rule{}
+	known := map[*compiledRoute][]*filter.Rule{}
 	plain := urlpath.Normalize(urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(a.target.Raw)))
 	// addRulesOf adds and returns the rules of the URL that via leads to the target.
-	addRulesOf := func(via *route) []*filter.Rule {
+	addRulesOf := func(via *compiledRoute) []*filter.Rule {
 		found, isKnown := known[via]
 		switch {
 		case isKnown || err != nil:
@@ -251,7 +253,7 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 	addRulesOf(nil)
 	visit := func(c *guardClass) {
 		if via := c.sample.via; via.to != "" && prefixCovers(via.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
-			c.search(passed, func(via *route, rule *filter.Rule) bool {
+			c.search(passed, func(via *compiledRoute, rule *filter.Rule) bool {
 				found := addRulesOf(via)
 				return rule != nil && !a.wantsAll && hasSameRule(found, rule)
 			})
@@ -274,15 +276,15 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 
 // rulesOfURL returns the access rules of a path that leads to the request's farm. via rewrites the
 // path to the target, or is nil for the target itself. All interpretations must agree.
-func (a arrival) rulesOfURL(path urlpath.Path, via *route) ([]*filter.Rule, error) {
+func (a arrival) rulesOfURL(path urlpath.Path, via *compiledRoute) ([]*filter.Rule, error) {
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
-	s.skip = func(r *route) bool {
+	s.skip = func(r *compiledRoute) bool {
 		leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
 		return r != via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
-		routing, access := a.site.Routes.find(nil, s, path, w).split()
+		routing, access := a.site.Routes.compiled().find(nil, s, path, w).split()
 		if r := routing.terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.terminal().hasFarm) {
 			return nil
 		}
@@ -297,11 +299,11 @@ func (a arrival) rulesOfURL(path urlpath.Path, via *route) ([]*filter.Rule, erro
 
 // withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
 // A template cannot be reversed, so there is no request with which to test conditional routes.
-func (rs *Routes) withInheritedRules(r *route, s routeSearch) matchedRoutes {
+func (rs *routeSet) withInheritedRules(r *compiledRoute, s routeSearch) matchedRoutes {
 	if r.Inherit != InheritAccess {
 		return matchedRoutes{r}
 	}
-	s.skip = func(o *route) bool { return o.when != nil || len(o.Files) > 0 }
+	s.skip = func(o *compiledRoute) bool { return o.when != nil || len(o.Files) > 0 }
 	s.inheriting = true
 	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).split()
 	return append(matchedRoutes{r}, inherited...)
@@ -310,7 +312,7 @@ func (rs *Routes) withInheritedRules(r *route, s routeSearch) matchedRoutes {
 // appendInheritedRules appends the rules that protect the target on a farm, unless the request's
 // routes have or replace them. It considers every interpretation of the target.
 func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
-	if !a.site.Routes.destinations().hasGuards {
+	if !a.site.Routes.compiled().destinations().hasGuards {
 		return rules, nil
 	}
 	var buf [4]guard
@@ -336,7 +338,7 @@ func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*fil
 }
 
 func (a arrival) replaces(g guard) bool {
-	return slices.ContainsFunc(a.access, func(r *route) bool { return g.isReplacedBy(r, a.routing.terminal()) })
+	return slices.ContainsFunc(a.access, func(r *compiledRoute) bool { return g.isReplacedBy(r, a.routing.terminal()) })
 }
 
 // mayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
@@ -360,7 +362,7 @@ func isFallbackClosed(x *exchange, farm string) bool {
 		return false
 	}
 	s := x.h.site.Load()
-	if s.Routes == nil || !inheritsAtDestination(x.route) && !x.path.IsAmbiguous() {
+	if s.Routes == nil || !inheritsAtDestination(x.routes.terminal()) && !x.path.IsAmbiguous() {
 		return false
 	}
 	var passed []*filter.Rule
@@ -368,10 +370,10 @@ func isFallbackClosed(x *exchange, farm string) bool {
 		passed = x.rules.Rules
 	}
 	search := x.newRouteSearch()
-	if s.Routes.hasConditions {
+	if s.Routes.compiled().hasConditions {
 		search.req = x.conditionRequest(search.host)
 	}
-	isAmbiguous := s.Routes.matchesOtherRoutes(s.Routes.find(nil, search, x.path.Normalized, 0), search, &x.path)
+	isAmbiguous := s.Routes.compiled().matchesOtherRoutes(s.Routes.compiled().find(nil, search, x.path.Normalized, 0), search, &x.path)
 	a := newArrival(x, s)
 	if isAmbiguous { // the routes of another interpretation may inherit, and replace nothing
 		a.access = nil
@@ -383,7 +385,7 @@ func isFallbackClosed(x *exchange, farm string) bool {
 // appendGuardsOf appends the rules of the URLs that lead to d. It may omit the request's own URL,
 // rules that the request has passed or replaces, and all but one of equal rules.
 func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
-	var buf [4]*route
+	var buf [4]*compiledRoute
 	s, own := a.site, a.routing.terminal()
 	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
 		// A rule for /admin on this farm covers /admin/reports, even if that URL goes to another farm.
@@ -396,13 +398,13 @@ func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 		}
 	}
 	d.path = urlpath.WithoutParameters(d.path)
-	known := map[*route][2]int{} // the bounds of a route's part of guards
-	s.Routes.destinations().visit(a.search, d, func(c *guardClass) {
-		overrides := func(r *route) bool { return c.sample.isOverriddenBy(r, own) }
+	known := map[*compiledRoute][2]int{} // the bounds of a route's part of guards
+	s.Routes.compiled().destinations().visit(a.search, d, func(c *guardClass) {
+		overrides := func(r *compiledRoute) bool { return c.sample.isOverriddenBy(r, own) }
 		if !c.isMixed && slices.ContainsFunc(a.access, overrides) || !c.mayProtect(a.search, d.path) {
 			return
 		}
-		c.search(passed, func(via *route, rule *filter.Rule) bool {
+		c.search(passed, func(via *compiledRoute, rule *filter.Rule) bool {
 			if via == own && via.template == nil && a.access != nil {
 				return false
 			}

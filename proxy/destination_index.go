@@ -19,8 +19,8 @@ import (
 type destinationIndex struct {
 	hasGuards     bool // some route restricts access
 	classes       map[literalKey][]*guardClass
-	lengths       [numLiteralKinds][]int // of the texts in classes, sorted
-	guardsByRoute map[*route][]*route    // the routes that restrict access, by each template they overlap
+	lengths       [numLiteralKinds][]int              // of the texts in classes, sorted
+	guardsByRoute map[*compiledRoute][]*compiledRoute // the routes that restrict access, by each template they overlap
 }
 
 // literal is text that some destinations have in common.
@@ -59,11 +59,11 @@ type guardClass struct {
 // guardGroup holds the rewriting routes whose requests may have to pass equal rules.
 type guardGroup struct {
 	rule *filter.Rule
-	vias []*route
+	vias []*compiledRoute
 }
 
-func (rs *Routes) indexDestinations() *destinationIndex {
-	ix := &destinationIndex{classes: map[literalKey][]*guardClass{}, guardsByRoute: map[*route][]*route{}}
+func (rs *routeSet) indexDestinations() *destinationIndex {
+	ix := &destinationIndex{classes: map[literalKey][]*guardClass{}, guardsByRoute: map[*compiledRoute][]*compiledRoute{}}
 	guards := map[literalKey][]guard{}
 	add := func(l literal, g guard) {
 		for _, host := range commonHosts(g.route, g.via) {
@@ -73,7 +73,7 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 			}
 		}
 	}
-	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*route).rewrites)
+	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*compiledRoute).rewrites)
 	for _, g := range rs.all {
 		kinds := guardKindsOf(g)
 		if kinds == nil {
@@ -117,7 +117,7 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 }
 
 // replacesPrefix reports whether the rewrite of r only exchanges its path for a directory.
-func replacesPrefix(r *route) bool {
+func replacesPrefix(r *compiledRoute) bool {
 	rest, ok := strings.CutPrefix(r.PathRegex, "^"+regexp.QuoteMeta(r.prefix)+"/")
 	return r.template == nil ||
 		ok && slices.Contains([]string{"(.*)", "(.+)"}, strings.TrimSuffix(rest, "$")) && r.To == r.to+"/{path.1}"
@@ -134,8 +134,8 @@ func (g guard) targetHead() string {
 
 // rarestLiterals returns, for each route that rewrites with a template, the literal of its target
 // that it shares with the fewest others.
-func rarestLiterals(routes []*route) map[*route]literal {
-	all, counts := map[*route][]literal{}, map[literal]int{}
+func rarestLiterals(routes []*compiledRoute) map[*compiledRoute]literal {
+	all, counts := map[*compiledRoute][]literal{}, map[literal]int{}
 	for _, r := range routes {
 		if r.template == nil || r.To == "" {
 			continue
@@ -153,7 +153,7 @@ func rarestLiterals(routes []*route) map[*route]literal {
 		}
 		all[r] = list
 	}
-	rarest := map[*route]literal{}
+	rarest := map[*compiledRoute]literal{}
 	for r, list := range all {
 		rarest[r] = slices.MinFunc(list, func(a, b literal) int { return counts[a] - counts[b] })
 	}
@@ -163,7 +163,7 @@ func rarestLiterals(routes []*route) map[*route]literal {
 // classifyGuards sorts the guards of one literal into classes and groups.
 func classifyGuards(guards []guard) (classes []*guardClass) {
 	if first := guards[0]; !slices.ContainsFunc(guards, func(g guard) bool { return g.via != first.via }) {
-		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*route{first.via}}}}}
+		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*compiledRoute{first.via}}}}}
 	}
 	type groupKey struct {
 		class    *guardClass
@@ -252,7 +252,7 @@ func (c *guardClass) mayProtect(s routeSearch, path string) bool {
 
 // search looks for each rule that passed lacks, with one route after another, until has reports
 // that the route's URL for the destination has the rule. rule is nil if the class is mixed.
-func (c *guardClass) search(passed []*filter.Rule, has func(via *route, rule *filter.Rule) bool) {
+func (c *guardClass) search(passed []*filter.Rule, has func(via *compiledRoute, rule *filter.Rule) bool) {
 	for _, group := range c.groups {
 		if !c.isMixed && hasSameRule(passed, group.rule) {
 			continue

@@ -74,7 +74,7 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit Inherita
 	}
 	for _, path := range paths {
 		a := arrival{site: s, search: routeSearch{host: "example.com", req: &when.Request{Fields: values}}}
-		a.routing, a.access = s.Routes.find(nil, a.search, path, 0).split()
+		a.routing, a.access = s.Routes.compiled().find(nil, a.search, path, 0).split()
 		if !checksDestination(a.routing.terminal()) {
 			continue
 		}
@@ -88,8 +88,8 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit Inherita
 		}))
 		w.lookups += values.reads
 	}
-	for _, p := range s.Routes.all {
-		for _, via := range s.Routes.servingRoutes(p) {
+	for _, p := range s.Routes.compiled().all {
+		for _, via := range s.Routes.compiled().servingRoutes(p) {
 			if kinds := guardKindsOf(p); kinds != nil {
 				w.entrances += len(audit.findEntrances(p, via, kinds))
 			}

@@ -113,7 +113,7 @@ func TestRulesOfADestinationAllocateNothing(t *testing.T) {
 		Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: Rules{Allow: networks("10.0.0.0/8")}},
 		Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit}))
 	a := arrival{site: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
-	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).split()
+	a.routing, a.access = s.Routes.compiled().find(nil, a.search, "/en/a/b", 0).split()
 	if n := testing.AllocsPerRun(100, func() { _, _ = a.appendRules(nil) }); n != 0 {
 		t.Errorf("a request allocates %v times", n)
 	}

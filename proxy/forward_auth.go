@@ -35,13 +35,12 @@ type ForwardAuth struct {
 // Check validates the settings other than Farm and Chain. It names the invalid one as the
 // configuration file does.
 func (a *ForwardAuth) Check() (setting string, err error) {
-	_, setting, err = forwardauth.Compile(a.settings())
-	return setting, err
+	return forwardauth.Check(a.settings())
 }
 
 func (a *ForwardAuth) settings() forwardauth.Settings {
 	s := forwardauth.Settings{
-		Farm: newServiceFarm(a.Farm, a.Chain), Host: a.Host, Target: a.Target,
+		Host: a.Host, Target: a.Target,
 		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
 		AmbiguousPaths: a.AllowAmbiguousPaths,
 	}
@@ -52,8 +51,10 @@ func (a *ForwardAuth) settings() forwardauth.Settings {
 }
 
 // compile returns the filter, which must not be used if there is an error.
-func (a *ForwardAuth) compile() (*forwardauth.Guard, error) {
-	guard, setting, err := forwardauth.Compile(a.settings())
+func (a *ForwardAuth) compile(newFarm farmFactory) (*forwardauth.Guard, error) {
+	s := a.settings()
+	s.Farm = newFarm(a.Farm, a.Chain)
+	guard, setting, err := forwardauth.Compile(s)
 	switch {
 	case err != nil:
 		return guard, fmt.Errorf("forward_auth.%s: %w", setting, err)

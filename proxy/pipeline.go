@@ -30,10 +30,10 @@ func (c combination) choose(ls matchedRoutes) matchedRoutes {
 	case allRoutesReversed:
 		slices.Reverse(ls)
 	case allByNarrowness, narrowestRoute:
-		slices.SortStableFunc(ls, func(a, b *route) int { return compareNarrowness(b, a) })
+		slices.SortStableFunc(ls, func(a, b *compiledRoute) int { return compareNarrowness(b, a) })
 	case routesInEffect:
 		n := 0
-		for r := range ls.inEffect(func(*route) bool { return true }) {
+		for r := range ls.inEffect(func(*compiledRoute) bool { return true }) {
 			ls[n], n = r, n+1
 		}
 		return ls[:n]
@@ -55,7 +55,7 @@ func (ls matchedRoutes) kinds() (set uint64) {
 // appendRules appends the access rules of guards and the other rules of routes, except for those
 // that list already has. The first numRouting guards are not inherited.
 func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting int) []*filter.Rule {
-	var buf [8]*route
+	var buf [8]*compiledRoute
 	known, kinds := list, routes.kinds()|guards.kinds()
 	for ; kinds != 0; kinds &= kinds - 1 {
 		k := bits.TrailingZeros64(kinds)
@@ -85,15 +85,15 @@ func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting i
 // outerRules compiles the settings of a listener or the site as a route for all paths, which
 // follows the routes of a request. It returns nil if there are none, and skips invalid ones.
 func outerRules(from string, settings Route) matchedRoutes {
-	r := &route{Route: settings}
-	if r.compileFilters(from); r.kinds == 0 {
+	r := &compiledRoute{Route: settings}
+	if r.compileFilters(from, nil); r.kinds == 0 {
 		return nil
 	}
 	return matchedRoutes{r}
 }
 
 // reservedHeaders returns the request headers that only filters may set; see filter.Reserver.
-func reservedHeaders(rs *Routes) (names []string) {
+func reservedHeaders(rs *routeSet) (names []string) {
 	for _, r := range rs.list() {
 		for _, rule := range r.rules {
 			if rule == nil {
@@ -122,7 +122,7 @@ func (x *exchange) selectRules() {
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
 		Fetch: r.Fetch, RequestID: r.RequestID, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
 	}
-	var buf [8]*route
+	var buf [8]*compiledRoute
 	routes := append(buf[:0], x.routes...)
 	if !x.isLocal {
 		if l := x.listener; l != nil {
@@ -149,7 +149,7 @@ func (x *exchange) applyRules() error {
 	err := r.Admit(0)
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
 	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&
-		(x.route.template != nil || inheritsAtDestination(x.route)) {
+		checksDestination(x.routes.terminal()) {
 		err = x.admitDestination()
 	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}

@@ -150,7 +150,7 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 	var responses ResponseRules
 	rules := Rules{}
 	check := func(name string) {
-		r := &route{Route: Route{Rules: rules}}
+		r := &compiledRoute{Route: Route{Rules: rules}}
 		switch { // these settings only modify another one
 		case name != "Rate" && strings.HasPrefix(name, "Rate"):
 			r.Rate = Rate{Requests: 1, Per: time.Second}
@@ -159,7 +159,7 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 		case name == "InterceptStatuses":
 			r.Responses = &ResponseRules{InterceptErrors: new(true), InterceptStatuses: responses.InterceptStatuses}
 		}
-		r.compileFilters("")
+		r.compileFilters("", newServiceFarm)
 		set := slices.DeleteFunc(r.rules, func(rule *filter.Rule) bool { return rule == nil })
 		if len(set) != 1 || rules.IsZero() {
 			t.Errorf("%s gives %d rules, and IsZero is %v", name, len(set), rules.IsZero())

@@ -37,7 +37,7 @@ func (r *ruleInput) compileRate(sources ...access.KeySource) (filter.Filter, boo
 
 // newLimiters returns the limiters by route index. A limiter keeps its counts as long as its name,
 // rate and burst stay the same.
-func newLimiters(routes []*route, table *rate.Table) []*rate.Limiter {
+func newLimiters(routes []*compiledRoute, table *rate.Table) []*rate.Limiter {
 	scopes := map[string]int{}
 	for _, r := range routes {
 		if r.RateShared {
@@ -70,7 +70,7 @@ func newLimiters(routes []*route, table *rate.Table) []*rate.Limiter {
 
 // rateScope describes the requests of a route in the same way on all agents. It omits the order of
 // routes and lists, and the route's name and ports, because they may differ between hosts.
-func (r *route) rateScope() string {
+func (r *compiledRoute) rateScope() string {
 	return fmt.Sprintf("cluster %q %q %q %q %q %q", slices.Sorted(slices.Values(r.hosts())), r.prefix,
 		slices.Sorted(slices.Values(r.files)), r.ownCondition, r.PathRegex, r.HostRegex)
 }

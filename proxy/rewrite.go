@@ -117,7 +117,7 @@ func (x *exchange) newURLMapper(rewrites bool) *urlmap.Mapper {
 	if x.route != nil {
 		m.FarmNames[1] = x.route.Farm
 	}
-	if x.rewrittenPath != nil && x.route.template == nil { // a template cannot be reversed
+	if x.rewrittenPath != nil {
 		m.PublicPrefix, m.TargetPrefix = x.route.prefix, x.route.to
 	}
 	if f := x.h.cfg.Snapshot().Farm(x.outcome.Farm); f != nil {

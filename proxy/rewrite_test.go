@@ -75,7 +75,7 @@ func TestRewrittenPaths(t *testing.T) {
 		{"escape if only some separators count", "/", "/app", `/a%2Fb\..\..\secret`, ""},
 	} {
 		rs := rewriting(t, tc.path, tc.to)
-		rt := rs.all[0]
+		rt := rs.set.list()[0]
 		if routeOf(rs, "", tc.raw) != rt && tc.want != "" {
 			t.Errorf("%s: %s does not match %s", tc.what, tc.raw, tc.path)
 			continue
@@ -276,7 +276,7 @@ func FuzzRewrite(f *testing.F) {
 			return
 		}
 		for name, rs := range routes {
-			rt := rs.all[0]
+			rt := rs.set.list()[0]
 			at := urlpath.Parse(raw)
 			found, err := checkedRoutes(&site{Site: Site{Routes: rs}}, &at)
 			if err != nil || found.terminal() != rt {
@@ -288,11 +288,11 @@ func FuzzRewrite(f *testing.F) {
 			}
 			for w := range urlpath.AllQuirks + 1 {
 				reading := urlpath.WithoutParameters(urlpath.NormalizeWith(string(got), w))
-				if rest, is := strings.CutPrefix(reading, rt.to); !is || rest != "" && rest[0] != '/' {
+				if rest, is := strings.CutPrefix(reading, rs.all[0].to); !is || rest != "" && rest[0] != '/' {
 					t.Errorf("%s: %q is %q, which may be read as %q", name, raw, got, reading)
 				}
 			}
-			if !strings.HasSuffix(raw, strings.TrimPrefix(string(got), rt.to)) && rt.to != "" || strings.HasPrefix(string(got), "//") {
+			if !strings.HasSuffix(raw, strings.TrimPrefix(string(got), rs.all[0].to)) && rs.all[0].to != "" || strings.HasPrefix(string(got), "//") {
 				t.Errorf("%s: %q became %q: the part after the prefix changed", name, raw, got)
 			}
 		}
@@ -301,7 +301,7 @@ func FuzzRewrite(f *testing.F) {
 
 // rewritePrefix applies the route rt to a raw request path, and returns the path that a member
 // receives. It returns false if the proxy rejects the path.
-func rewritePrefix(rt *route, raw string) (path []byte, ok bool) {
+func rewritePrefix(rt *compiledRoute, raw string) (path []byte, ok bool) {
 	r := filter.Request{Head: &h1.Request{MaxForwards: -1}, Path: &urlpath.Path{Raw: raw}}
 	r.Rules = appendRules(nil, matchedRoutes{rt}, nil, 0)
 	err := r.Admit(0)

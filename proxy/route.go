@@ -7,7 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -15,7 +14,6 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
@@ -70,23 +68,9 @@ type Route struct {
 	NoHedge bool
 }
 
-var defaultErrorOn = []int{500, 502, 503, 504} // read-only
-
-// DefaultErrorOn returns the default of Route.ErrorOn.
-func DefaultErrorOn() []int { return slices.Clone(defaultErrorOn) }
-
-// isErrorStatus reports whether status counts as a member's failure. r may be nil.
-func (r *route) isErrorStatus(status int) bool {
-	if r == nil || r.ErrorOn == nil {
-		return slices.Contains(defaultErrorOn, status)
-	}
-	return slices.Contains(r.ErrorOn, status)
-}
-
-// route is a compiled Route.
-type route struct {
+// compiledRoute is a compiled Route.
+type compiledRoute struct {
 	Route
-	latency           hedging.RouteLatency
 	label             string   // unique name for metrics and logs
 	prefix            string   // normalized by urlpath.Normal, without trailing slash
 	files             []string // normalized
@@ -109,12 +93,10 @@ type route struct {
 	kinds        uint64                 // the indexes in rules that are not nil, as a bit set
 
 	farms []string // Farm, or the farms of Split, of which Farm is then the first
-	sides []*route // see addSides; nil without Split
 
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
 	allowed, denied *netset.Set     // of Allow and Deny
-	derivedRoutes   sync.Map        // see applyChain
 }
 
 // Label returns the route's name for metrics, logs and pages: Name, or else its hosts, path,
@@ -134,7 +116,7 @@ func (r Route) Label() string {
 }
 
 // compile validates the route and fills in its derived fields.
-func (r *route) compile() (errs []error) {
+func (r *compiledRoute) compile(newFarm farmFactory) (errs []error) {
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("route %s: %w", r.label, fmt.Errorf(format, args...)))
 	}
@@ -184,7 +166,7 @@ func (r *route) compile() (errs []error) {
 		r.to = r.template.Dir()
 	}
 	r.targetDir = strings.TrimRight(urlpath.WithoutParameters(urlpath.Normalize(r.to+"/")), "/")
-	for _, err := range r.compileRules() {
+	for _, err := range r.compileRules(newFarm) {
 		if err != nil {
 			bad("%w", err)
 		}
@@ -208,7 +190,7 @@ func (r *route) compile() (errs []error) {
 }
 
 // compileRules compiles the condition, redirect and rules. The result may contain nil errors.
-func (r *route) compileRules() []error {
+func (r *compiledRoute) compileRules(newFarm farmFactory) []error {
 	var errWhen, errAnswer error
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
@@ -225,12 +207,12 @@ func (r *route) compileRules() []error {
 	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero()
 	r.isLabel = !r.hasRules && !r.isTerminal && r.Name != ""
 	r.hasRules = r.hasRules || r.isLabel
-	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label)...)
+	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label, newFarm)...)
 }
 
-func (r *route) hasBody() bool { return r.Body != "" || r.ContentType != "" }
+func (r *compiledRoute) hasBody() bool { return r.Body != "" || r.ContentType != "" }
 
-func (r *route) checkBody() error {
+func (r *compiledRoute) checkBody() error {
 	switch {
 	case r.Redirect != "" || r.Answer == 0 || r.Answer == 204 || r.Answer == 205:
 		return errors.New("a body needs an answer other than 204 and 205, and no redirect")
@@ -241,7 +223,7 @@ func (r *route) checkBody() error {
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.
-func (r *route) uniqueKeys() []string {
+func (r *compiledRoute) uniqueKeys() []string {
 	files := r.Files
 	if len(files) == 0 {
 		files = []string{""}
@@ -265,37 +247,20 @@ func (r *route) uniqueKeys() []string {
 }
 
 // hosts returns the route's normalized host names. "" matches any host.
-func (r *route) hosts() []string { return r.hostNames }
+func (r *compiledRoute) hosts() []string { return r.hostNames }
 
 // hasFarm reports whether a farm is the route's own or one of its split.
-func (r *route) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
+func (r *compiledRoute) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
 
-func hasOwnChain(r *route) bool {
+func hasOwnChain(r *compiledRoute) bool {
 	return !r.isTerminal && r.Chain != nil && r.Inherit != InheritDefault
-}
-
-// applyChain returns a route like base, which has a farm, with the chain of r.
-func (r *route) applyChain(base *route) *route {
-	known, ok := r.derivedRoutes.Load(base)
-	if !ok {
-		derived := base.copyForBalancing()
-		derived.Chain = r.Chain
-		derived.addSides()
-		known, _ = r.derivedRoutes.LoadOrStore(base, derived)
-	}
-	return known.(*route)
-}
-
-// copyForBalancing returns the parts of r that a request needs once it has been routed.
-func (r *route) copyForBalancing() *route {
-	return &route{Route: r.Route, label: r.label, prefix: r.prefix, to: r.to, template: r.template}
 }
 
 // matches reports whether the request matches the route's path, files and condition. A trailing
 // slash does not matter, and a file pattern may match any segment: "*.php" matches /index.php/news.
 // Path parameters are ignored ("/intern;a/x" is under /intern) unless the route has some. Matching
 // uses the client's path, before rewriting.
-func (r *route) matches(s *routeSearch) bool {
+func (r *compiledRoute) matches(s *routeSearch) bool {
 	reqPath := s.pathNoParams
 	if r.matchesPathParams {
 		reqPath = s.path
@@ -314,7 +279,7 @@ func (r *route) matches(s *routeSearch) bool {
 	return r.when.Holds(s.req)
 }
 
-func (r *route) matchesFile(reading string) bool {
+func (r *compiledRoute) matchesFile(reading string) bool {
 	for segment := range strings.SplitSeq(reading, "/") {
 		for _, f := range r.files {
 			if ok, _ := path.Match(f, segment); ok { // the patterns were validated

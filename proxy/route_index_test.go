@@ -14,7 +14,7 @@ import (
 
 // findLinear is a reference implementation of Routes.find that tests every route instead of using
 // the index.
-func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls matchedRoutes) {
+func findLinear(rs *routeSet, s routeSearch, path string, w urlpath.Quirks) (ls matchedRoutes) {
 	s.path, s.pathNoParams, s.pathVariant = path, urlpath.WithoutParameters(path), w
 	hosts := []string{s.host}
 	for domain := s.host; domain != ""; {
@@ -24,10 +24,10 @@ func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls ma
 	inheriting := false
 	for _, byPort := range []bool{true, false} {
 		for _, host := range append(hosts, "") {
-			list := slices.DeleteFunc(slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity), func(r *route) bool {
+			list := slices.DeleteFunc(slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity), func(r *compiledRoute) bool {
 				return byPort != (len(r.Listen) > 0) || !r.listensOn(s.port) || !slices.Contains(r.hosts(), host) || !r.matches(&s)
 			})
-			exception := matchedRoutes(list).first(func(r *route) bool { return r.isTerminal && !r.isDenyRule })
+			exception := matchedRoutes(list).first(func(r *compiledRoute) bool { return r.isTerminal && !r.isDenyRule })
 			for _, r := range list {
 				if slices.Contains(ls, r) || exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "") {
 					continue
@@ -51,7 +51,7 @@ func drawOddPath(t *rapid.T) string {
 }
 
 // drawOddRoutes returns a random route table with unusual path prefixes and long lists of hosts.
-func drawOddRoutes(t *rapid.T, list []Route) *Routes {
+func drawOddRoutes(t *rapid.T, list []Route) *routeSet {
 	for i := range list {
 		before := list[i]
 		if rapid.Bool().Draw(t, "odd path") {
@@ -64,7 +64,7 @@ func drawOddRoutes(t *rapid.T, list []Route) *Routes {
 			list[i] = before
 		}
 	}
-	return siteWith(t, false, list...).Routes
+	return siteWith(t, false, list...).Routes.set
 }
 
 func TestRouteIndexMatchesLinearSearch(t *testing.T) {
@@ -97,7 +97,7 @@ func (noValues) AppendHeader(dst []string, _ string) []string  { return dst }
 func (noValues) AppendCookies(dst []string, _ string) []string { return dst }
 func (noValues) AppendQuery(dst []string, _ string) []string   { return dst }
 
-func indexesOf(routes []*route) (indexes []int) {
+func indexesOf(routes []*compiledRoute) (indexes []int) {
 	for _, r := range routes {
 		indexes = append(indexes, r.index)
 	}
@@ -117,7 +117,7 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 			r.hostSet = nil
 		}
 		for i, r := range rs.all {
-			want := indexesOf(slices.DeleteFunc(slices.Clone(rs.all), func(o *route) bool {
+			want := indexesOf(slices.DeleteFunc(slices.Clone(rs.all), func(o *compiledRoute) bool {
 				return o == r || o.isTerminal && o.Farm == "" || !overlapOnAnyPort(r, o)
 			}))
 			if !slices.Equal(got[i], want) {
@@ -128,7 +128,7 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 }
 
 // manyRoutes returns n routes that differ in their path or host, and a request for the last one.
-func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path string) {
+func manyRoutes(tb testing.TB, n int, byHost bool) (rs *routeSet, host, path string) {
 	list, chain := make([]Route, n), anyChain(tb)
 	for i := range list {
 		list[i] = Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
@@ -137,7 +137,7 @@ func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path strin
 			list[i].Host, list[i].Path = []string{host}, "/"
 		}
 	}
-	rs, err := NewRoutes(list)
+	rs, err := compileRoutes(list, nil)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path strin
 func TestLookupTestsOnlyRoutesOnThePath(t *testing.T) {
 	rs, host, path := manyRoutes(t, 5000, false)
 	tested := 0
-	rs.anyPort.anyHost.visit(path, func(*route) bool { tested++; return true })
+	rs.anyPort.anyHost.visit(path, func(*compiledRoute) bool { tested++; return true })
 	if tested != 1 {
 		t.Errorf("%d routes were tested, want 1", tested)
 	}

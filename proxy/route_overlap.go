@@ -12,25 +12,27 @@ import (
 
 // This file compares the scopes of routes without looking at a request.
 
-func (r *route) listensOn(port uint16) bool {
+func (r *compiledRoute) listensOn(port uint16) bool {
 	return len(r.Listen) == 0 || slices.Contains(r.Listen, port)
 }
 
-func (r *route) matchesAllPaths() bool { return r.prefix == "" && len(r.Files) == 0 && r.When == "" }
+func (r *compiledRoute) matchesAllPaths() bool {
+	return r.prefix == "" && len(r.Files) == 0 && r.When == ""
+}
 
 // samePaths reports whether two routes differ at most in their hosts and ports.
-func samePaths(a, b *route) bool {
+func samePaths(a, b *compiledRoute) bool {
 	return a.prefix == b.prefix && a.When == b.When && slices.Equal(a.files, b.files)
 }
 
 // withinPaths reports whether outer includes all paths of inner, whatever their hosts and ports.
-func withinPaths(inner, outer *route) bool {
+func withinPaths(inner, outer *compiledRoute) bool {
 	return prefixCovers(outer.prefix, inner.prefix) && (outer.When == "" || outer.When == inner.When) &&
 		withinFiles(inner, outer)
 }
 
 // withinFiles reports whether outer has all file patterns of inner, or none.
-func withinFiles(inner, outer *route) bool {
+func withinFiles(inner, outer *compiledRoute) bool {
 	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
 	return len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile)
 }
@@ -50,7 +52,7 @@ func hostCovers(outer, inner string) bool {
 const maxScannedHosts = 8
 
 // hostsCovering returns the route's host names and wildcards that may include host.
-func (r *route) hostsCovering(host string) []string {
+func (r *compiledRoute) hostsCovering(host string) []string {
 	if r.hostSet == nil {
 		return r.hosts()
 	}
@@ -58,14 +60,14 @@ func (r *route) hostsCovering(host string) []string {
 }
 
 // matchesHost reports whether the route includes a host name or wildcard.
-func (r *route) matchesHost(host string) bool {
+func (r *compiledRoute) matchesHost(host string) bool {
 	return slices.ContainsFunc(r.hostsCovering(host), func(h string) bool { return hostCovers(h, host) })
 }
 
 // commonHosts returns the host names and wildcards of either route that both routes include.
-func commonHosts(a, b *route) (common []string) {
+func commonHosts(a, b *compiledRoute) (common []string) {
 	seen := map[string]bool{}
-	for _, r := range [...]*route{a, b} {
+	for _, r := range [...]*compiledRoute{a, b} {
 		for _, h := range r.hosts() {
 			if a.matchesHost(h) && b.matchesHost(h) && !seen[h] {
 				seen[h], common = true, append(common, h)
@@ -77,11 +79,11 @@ func commonHosts(a, b *route) (common []string) {
 
 // routesOverlap reports whether the ports, hosts and paths of two routes allow a request to match
 // both.
-func routesOverlap(a, b *route) bool {
+func routesOverlap(a, b *compiledRoute) bool {
 	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
 }
 
-func overlapOnAnyPort(a, b *route) bool {
+func overlapOnAnyPort(a, b *compiledRoute) bool {
 	x, y := a.prefix, b.prefix
 	if a.matchesPathParams || b.matchesPathParams {
 		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
@@ -91,7 +93,7 @@ func overlapOnAnyPort(a, b *route) bool {
 }
 
 // hostRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
-func hostRank(r *route, host string) (rank int) {
+func hostRank(r *compiledRoute, host string) (rank int) {
 	for _, h := range r.hostsCovering(host) {
 		switch {
 		case h == "" || !hostCovers(h, host):
@@ -108,7 +110,7 @@ func hostRank(r *route, host string) (rank int) {
 }
 
 // routePrecedes reports whether the router tries a before b for a host that both include.
-func routePrecedes(a, b *route, host string) bool {
+func routePrecedes(a, b *compiledRoute, host string) bool {
 	if x, y := hostRank(a, host), hostRank(b, host); x != y {
 		return x > y
 	}
@@ -119,12 +121,12 @@ func routePrecedes(a, b *route, host string) bool {
 }
 
 // isExceptionTo reports whether r takes requests for a host away from a refusal in the same list.
-func isExceptionTo(r, denyRule *route, host string) bool {
+func isExceptionTo(r, denyRule *compiledRoute, host string) bool {
 	return overridesDenyRule(r, denyRule) && hostRank(r, host) == hostRank(denyRule, host)
 }
 
 // routeCovers reports whether outer matches every request that inner matches.
-func routeCovers(outer, inner *route) bool {
+func routeCovers(outer, inner *compiledRoute) bool {
 	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
 	missesHost := func(host string) bool { return !outer.matchesHost(host) }
 	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
@@ -133,10 +135,10 @@ func routeCovers(outer, inner *route) bool {
 }
 
 // Farms returns the farms that can serve requests to which the rules of the i-th route apply.
-func (rs *Routes) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
+func (rs *routeSet) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
 
-func (rs *Routes) farmsOf(r *route) (farms []string) {
-	var candidates, covering []*route
+func (rs *routeSet) farmsOf(r *compiledRoute) (farms []string) {
+	var candidates, covering []*compiledRoute
 	for _, o := range rs.scopes().overlapping(r) {
 		if o.Farm == "" || !routesOverlap(r, o) {
 			continue
@@ -150,7 +152,7 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 	}
 	seen := map[string]bool{}
 	isNew := func(farm string) bool { return !seen[farm] }
-	addFarmsOf := func(o *route) {
+	addFarmsOf := func(o *compiledRoute) {
 		for _, farm := range o.farms {
 			if isNew(farm) {
 				seen[farm], farms = true, append(farms, farm)
@@ -163,7 +165,7 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 			continue
 		}
 		hosts := commonHosts(r, o)
-		shadows := func(c *route) bool {
+		shadows := func(c *compiledRoute) bool {
 			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !routePrecedes(c, o, h) })
 		}
 		if !slices.ContainsFunc(covering, shadows) {
@@ -175,7 +177,7 @@ func (rs *Routes) farmsOf(r *route) (farms []string) {
 
 // These functions express the scope of a route as a condition for [when.Solver].
 
-func hostsCondition(r *route) *when.Condition {
+func hostsCondition(r *compiledRoute) *when.Condition {
 	var hosts []*when.Condition
 	for _, h := range r.hosts() {
 		hosts = append(hosts, hostCondition(h))
@@ -203,12 +205,12 @@ func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8
 
 // pathCondition returns the condition for a route's path, files and when. It ignores path
 // parameters, and so holds for more requests than a route that names some.
-func pathCondition(r *route) *when.Condition {
+func pathCondition(r *compiledRoute) *when.Condition {
 	return when.All(prefixCondition(urlpath.WithoutParameters(r.prefix)), segmentCondition(r))
 }
 
 // segmentCondition is like pathCondition, without the route's path.
-func segmentCondition(r *route) *when.Condition {
+func segmentCondition(r *compiledRoute) *when.Condition {
 	var all []*when.Condition
 	if len(r.files) > 0 && !r.matchesPathParams {
 		var patterns []string

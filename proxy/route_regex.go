@@ -14,10 +14,12 @@ import (
 
 // CheckRegex validates PathRegex, HostRegex and, if it uses them, To or Redirect. With an error it
 // returns the name of the setting in the configuration file.
-func (r Route) CheckRegex() (setting string, err error) { return (&route{Route: r}).compileRegex() }
+func (r Route) CheckRegex() (setting string, err error) {
+	return (&compiledRoute{Route: r}).compileRegex()
+}
 
 // compileRegex extends r.When and sets r.template.
-func (r *route) compileRegex() (setting string, err error) {
+func (r *compiledRoute) compileRegex() (setting string, err error) {
 	var patterns rewrite.Patterns
 	r.ownCondition = r.When
 	if patterns.Path, err = r.requireMatch("path", r.PathRegex); err != nil {
@@ -38,12 +40,12 @@ func (r *route) compileRegex() (setting string, err error) {
 }
 
 // isTemplate reports whether package rewrite expands the route's target.
-func (r *route) isTemplate(target string) bool {
+func (r *compiledRoute) isTemplate(target string) bool {
 	return r.PathRegex != "" || strings.Contains(target, "{host.") || strings.Contains(target, "{path.")
 }
 
 // requireMatch compiles a pattern and adds it to the route's condition. It returns nil for "".
-func (r *route) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
+func (r *compiledRoute) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 	if pattern == "" {
 		return nil, nil
 	}

@@ -18,9 +18,9 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// Routes is an immutable routing table.
-type Routes struct {
-	all           []*route
+// routeSet is an immutable list of compiled routes with its indexes.
+type routeSet struct {
+	all           []*compiledRoute
 	networks      []netset.Lists // by route index; see takeNetworks
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
@@ -36,22 +36,18 @@ type hostRoutes struct {
 	anyHost  pathIndex
 }
 
-// NewRoutes compiles the routes, or returns all their errors.
-//
-// Precedence is by port, then exact host, wildcard host (longest first), longest path, file
-// patterns, condition, and finally list order. As an exception, a route with an Answer of 400 or
-// more and patterns or a condition precedes longer paths.
-func NewRoutes(list []Route) (*Routes, error) {
-	rs := &Routes{byPort: map[uint16]*hostRoutes{}}
+// compileRoutes compiles the routes, or returns all their errors. newFarm creates the farms to
+// which rules send subrequests.
+func compileRoutes(list []Route, newFarm farmFactory) (*routeSet, error) {
+	rs := &routeSet{byPort: map[uint16]*hostRoutes{}}
 	seen := map[string]bool{}
 	sets := netset.Cache{}
 	var errs []error
 	for i, r := range list {
-		rt := &route{Route: r, label: r.Label(), index: i}
+		rt := &compiledRoute{Route: r, label: r.Label(), index: i}
 		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
-		errs = append(errs, rt.compile()...)
+		errs = append(errs, rt.compile(newFarm)...)
 		rs.networks = append(rs.networks, rt.takeNetworks())
-		rt.addSides()
 		for _, key := range rt.uniqueKeys() {
 			if seen[key] {
 				errs = append(errs, fmt.Errorf("route %s: another route has the same %s", rt.label, key))
@@ -79,14 +75,14 @@ func NewRoutes(list []Route) (*Routes, error) {
 }
 
 // list returns the routes in their configured order. rs may be nil.
-func (rs *Routes) list() []*route {
+func (rs *routeSet) list() []*compiledRoute {
 	if rs == nil {
 		return nil
 	}
 	return rs.all
 }
 
-func (hs *hostRoutes) add(r *route) {
+func (hs *hostRoutes) add(r *compiledRoute) {
 	if hs.exact == nil {
 		hs.exact, hs.wildcard = map[string]*pathIndex{}, map[string]*pathIndex{}
 	}
@@ -104,7 +100,7 @@ func (hs *hostRoutes) add(r *route) {
 	}
 }
 
-func compareSpecificity(a, b *route) int {
+func compareSpecificity(a, b *compiledRoute) int {
 	switch {
 	case a.isDenyRule == b.isDenyRule:
 		return compareNarrowness(b, a)
@@ -115,7 +111,7 @@ func compareSpecificity(a, b *route) int {
 }
 
 // compareNarrowness is positive if a covers fewer paths than b, and negative if it covers more.
-func compareNarrowness(a, b *route) int {
+func compareNarrowness(a, b *compiledRoute) int {
 	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)),
 		min(1, len(a.When))-min(1, len(b.When)))
 }
@@ -124,9 +120,9 @@ func compareNarrowness(a, b *route) int {
 type routeSearch struct {
 	port uint16 // of the listener
 	host string
-	req  *when.Request     // matches sets its Path; nil if no route has a condition
-	skip func(*route) bool // reports whether to ignore a route; may be nil
-	farm string            // unless it is "", routes that lead to other farms are ignored
+	req  *when.Request             // matches sets its Path; nil if no route has a condition
+	skip func(*compiledRoute) bool // reports whether to ignore a route; may be nil
+	farm string                    // unless it is "", routes that lead to other farms are ignored
 
 	path         string // one interpretation of the request's path
 	pathNoParams string // the same without path parameters
@@ -138,7 +134,7 @@ type routeSearch struct {
 
 // matchedRoutes are the routes that match a request, most specific first, up to the terminal one.
 // If that one inherits, the routes that it inherits from follow; see split.
-type matchedRoutes []*route
+type matchedRoutes []*compiledRoute
 
 // split returns the routes that determine the request's farm and settings, and the routes whose
 // access rules apply.
@@ -156,7 +152,7 @@ func (ls matchedRoutes) split() (routing, access matchedRoutes) {
 }
 
 // terminal returns the route that decides the destination, or nil.
-func (ls matchedRoutes) terminal() *route {
+func (ls matchedRoutes) terminal() *compiledRoute {
 	if n := len(ls); n > 0 && ls[n-1].isTerminal {
 		return ls[n-1]
 	}
@@ -166,7 +162,7 @@ func (ls matchedRoutes) terminal() *route {
 // servingLabel returns the label under which a request is logged and counted: the terminal route's,
 // unless another route only names the request or has the chain that chooses its member.
 func (ls matchedRoutes) servingLabel() string {
-	r, terminal := ls.first(func(r *route) bool { return r.isLabel }), ls.terminal()
+	r, terminal := ls.first(func(r *compiledRoute) bool { return r.isLabel }), ls.terminal()
 	if r == nil && terminal != nil && terminal.Farm != "" {
 		r = ls.narrowest(hasOwnChain)
 	}
@@ -188,7 +184,7 @@ func (ls matchedRoutes) rejectingLabel(rule *filter.Rule) string {
 }
 
 // first returns the first route that satisfies has, or nil.
-func (ls matchedRoutes) first(has func(*route) bool) *route {
+func (ls matchedRoutes) first(has func(*compiledRoute) bool) *compiledRoute {
 	if i := slices.IndexFunc(ls, has); i >= 0 {
 		return ls[i]
 	}
@@ -199,9 +195,9 @@ func (ls matchedRoutes) first(has func(*route) bool) *route {
 // replaces a rule, so that a rule for a whole port or host cannot open a protected path. A route
 // that inherits explicitly, or whose response is passed over, replaces only the rules of routes
 // that include all of its paths.
-func (ls matchedRoutes) inEffect(has func(*route) bool) iter.Seq[*route] {
-	return func(yield func(*route) bool) {
-		var before *route
+func (ls matchedRoutes) inEffect(has func(*compiledRoute) bool) iter.Seq[*compiledRoute] {
+	return func(yield func(*compiledRoute) bool) {
+		var before *compiledRoute
 		for _, r := range ls {
 			if !has(r) || before != nil && compareNarrowness(before, r) > 0 &&
 				(!before.keepsUnrelatedRules() || withinPaths(before, r)) {
@@ -215,12 +211,12 @@ func (ls matchedRoutes) inEffect(has func(*route) bool) iter.Seq[*route] {
 	}
 }
 
-func (r *route) keepsUnrelatedRules() bool {
+func (r *compiledRoute) keepsUnrelatedRules() bool {
 	return r.Inherit == InheritAccess || r.isTerminal && r.Farm == ""
 }
 
 // narrowest returns the first route with the narrowest paths that satisfies has, or nil.
-func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
+func (ls matchedRoutes) narrowest(has func(*compiledRoute) bool) (found *compiledRoute) {
 	for _, r := range ls {
 		if has(r) && (found == nil || compareNarrowness(r, found) > 0) {
 			found = r
@@ -230,7 +226,7 @@ func (ls matchedRoutes) narrowest(has func(*route) bool) (found *route) {
 }
 
 // find returns the routes for one interpretation of the path, reusing the memory of ls.
-func (rs *Routes) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Quirks) matchedRoutes {
+func (rs *routeSet) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Quirks) matchedRoutes {
 	ls = ls[:0]
 	if rs == nil {
 		return ls
@@ -257,7 +253,7 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 	if s.done || ix == nil {
 		return ls
 	}
-	ix.visit(s.pathNoParams, func(r *route) bool {
+	ix.visit(s.pathNoParams, func(r *compiledRoute) bool {
 		if !s.selects(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
 			return true
 		}
@@ -272,15 +268,15 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 }
 
 // selects reports whether r matches and is not skipped.
-func (s *routeSearch) selects(r *route) bool {
+func (s *routeSearch) selects(r *compiledRoute) bool {
 	return r.matches(s) && (s.skip == nil || !s.skip(r)) && (s.farm == "" || r.Farm == "" || r.hasFarm(s.farm))
 }
 
 // hasException reports whether an earlier conditional route for the same path overrides a deny
 // rule.
-func (s *routeSearch) hasException(denyRule *route, ix *pathIndex) bool {
-	var r *route
-	ix.visit(s.pathNoParams, func(o *route) bool {
+func (s *routeSearch) hasException(denyRule *compiledRoute, ix *pathIndex) bool {
+	var r *compiledRoute
+	ix.visit(s.pathNoParams, func(o *compiledRoute) bool {
 		if o.isTerminal && !o.isDenyRule && s.selects(o) {
 			r = o
 		}
@@ -292,7 +288,7 @@ func (s *routeSearch) hasException(denyRule *route, ix *pathIndex) bool {
 
 // overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same
 // path.
-func overridesDenyRule(r, denyRule *route) bool {
+func overridesDenyRule(r, denyRule *compiledRoute) bool {
 	return denyRule.isDenyRule && r.When != "" && r.prefix == denyRule.prefix && r.index < denyRule.index &&
 		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != InheritAccess
 }
@@ -302,7 +298,7 @@ func (x *exchange) newRouteSearch() routeSearch {
 	if x.listener != nil {
 		s.port = x.listener.Port
 	}
-	if rs := x.site.Routes; rs != nil && rs.hasConditions {
+	if rs := x.site.Routes.compiled(); rs != nil && rs.hasConditions {
 		s.req = x.conditionRequest(s.host)
 	}
 	return s
@@ -311,8 +307,8 @@ func (x *exchange) newRouteSearch() routeSearch {
 // findRoute routes a client's request and applies the rules.
 func (x *exchange) findRoute() error {
 	s := x.newRouteSearch()
-	found := x.site.Routes.find(x.routesBuf[:], s, x.path.Normalized, 0)
-	if x.site.Routes.matchesOtherRoutes(found, s, &x.path) {
+	found := x.site.Routes.compiled().find(x.routesBuf[:], s, x.path.Normalized, 0)
+	if x.site.Routes.compiled().matchesOtherRoutes(found, s, &x.path) {
 		check := ambiguityCheck{site: x.site, search: s, path: &x.path, isHTTPS: x.client.Proto == "https"}
 		check.listenerRedirects = x.listener != nil && x.listener.ToHTTPS
 		if err := check.run(found); err != nil {
@@ -330,9 +326,9 @@ func (x *exchange) findRoute() error {
 	}
 	switch rt := x.routes.terminal(); {
 	case rt != nil && rt.Farm != "":
-		x.route, x.outcome.Farm = rt, rt.Farm
+		x.route, x.outcome.Farm = x.site.Routes.all[rt.index], rt.Farm
 		if own := x.routes.narrowest(hasOwnChain); own != nil {
-			x.route = own.applyChain(rt)
+			x.route = x.site.Routes.all[own.index].applyChain(x.route)
 		}
 		if rt.Split != nil {
 			x.route = chooseSide(x)

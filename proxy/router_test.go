@@ -38,8 +38,8 @@ func testRoutes(t testing.TB, farms map[string]Route) *Routes {
 	return rs
 }
 
-func routeOf(rs *Routes, host, path string) *route {
-	return rs.find(make(matchedRoutes, 4), routeSearch{host: headers.HostName(host)}, urlpath.Normalize(path), 0).terminal()
+func routeOf(rs *Routes, host, path string) *compiledRoute {
+	return rs.compiled().find(make(matchedRoutes, 4), routeSearch{host: headers.HostName(host)}, urlpath.Normalize(path), 0).terminal()
 }
 
 func TestFindRoute(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"backhand/candidacy"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
@@ -34,7 +35,7 @@ var ruleKinds = []ruleKind{
 		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
 	}},
 	{"answer", true, inheritedRoutes, func(r *ruleInput) (filter.Filter, bool) {
-		return r.compileAnswer(), deniesAccess(r.route)
+		return r.compileAnswer(), deniesAccess(r.compiledRoute)
 	}},
 	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Deny{Networks: access.NewNetworks(r.index, r.Deny, r.denied)}, r.Deny != nil
@@ -64,7 +65,7 @@ var ruleKinds = []ruleKind{
 		if r.ForwardAuth == nil {
 			return nil, false
 		}
-		guard, err := r.ForwardAuth.compile()
+		guard, err := r.ForwardAuth.compile(r.newFarm)
 		r.errs = append(r.errs, err)
 		return guard, true
 	}},
@@ -147,10 +148,14 @@ var ruleKinds = []ruleKind{
 	}},
 }
 
+// farmFactory returns the farm to which a filter sends subrequests.
+type farmFactory = func(name string, chain *candidacy.Chain) filter.Farm
+
 // ruleInput is a route whose rules are being compiled.
 type ruleInput struct {
-	*route
+	*compiledRoute
 	responses ResponseRules // zero if the route has none
+	newFarm   farmFactory
 	errs      []error
 }
 
@@ -175,8 +180,8 @@ func (r *ruleInput) headerRules(fields []Field, response bool) (rules []header.R
 }
 
 // compileFilters sets r.rules. from names the route for Explain. The result may contain nil errors.
-func (r *route) compileFilters(from string) []error {
-	in := ruleInput{route: r, responses: *cmp.Or(r.Responses, &ResponseRules{})}
+func (r *compiledRoute) compileFilters(from string, newFarm farmFactory) []error {
+	in := ruleInput{compiledRoute: r, responses: *cmp.Or(r.Responses, &ResponseRules{}), newFarm: newFarm}
 	r.rules = make([]*filter.Rule, len(ruleKinds))
 	for k, kind := range ruleKinds {
 		if f, isSet := kind.compile(&in); isSet {

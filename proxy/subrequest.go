@@ -19,10 +19,10 @@ import (
 )
 
 // serviceFarm implements filter.Farm.
-type serviceFarm struct{ route *route }
+type serviceFarm struct{ route *balancedRoute }
 
 func newServiceFarm(name string, chain *candidacy.Chain) filter.Farm {
-	return serviceFarm{&route{Route: Route{Farm: name, Chain: chain}}}
+	return serviceFarm{&balancedRoute{Route: &Route{Farm: name, Chain: chain}}}
 }
 
 func (f serviceFarm) FarmName() string { return f.route.Farm }

@@ -30,6 +30,18 @@ type Settings struct {
 
 // Compile returns the filter for s. With an error, it also returns the name of the invalid setting.
 func Compile(s Settings) (g *Guard, setting string, err error) {
+	g, setting, err = newGuard(s)
+	g.identity = fmt.Sprintf("%q %q %q %#v %t", s.Farm.FarmName(), s.Host, s.Target, s.RequestHeaders, s.AmbiguousPaths)
+	return g, setting, err
+}
+
+// Check is like Compile, but only validates the settings. It ignores Farm.
+func Check(s Settings) (setting string, err error) {
+	_, setting, err = newGuard(s)
+	return setting, err
+}
+
+func newGuard(s Settings) (g *Guard, setting string, err error) {
 	s.Timeout = cmp.Or(s.Timeout, defaultTimeout)
 	g = &Guard{settings: s}
 	if err := checkURL(s.Host, s.Target); err != nil {
@@ -51,7 +63,6 @@ func Compile(s Settings) (g *Guard, setting string, err error) {
 			g.host, _ = template.Parse(f.Value) // header.Compile has validated it
 		}
 	}
-	g.identity = fmt.Sprintf("%q %q %q %#v %t", s.Farm.FarmName(), s.Host, s.Target, s.RequestHeaders, s.AmbiguousPaths)
 	if g.login, err = parseLoginURL(s.Login); err != nil {
 		return g, "login", err
 	}
