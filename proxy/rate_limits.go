@@ -1,20 +1,16 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/rate"
 )
-
-// CheckRateBy validates a [Rules.RateBy] value.
-func CheckRateBy(text string) error {
-	_, err := access.ParseRateKey(text)
-	return err
-}
 
 // compileRate returns the route's rate limit, and whether it has one with one of the sources.
 func (r *ruleInput) compileRate(sources ...access.KeySource) (filter.Filter, bool) {
@@ -57,9 +53,10 @@ func newLimiters(routes []*compiledRoute, table *rate.Table) []*rate.Limiter {
 				name += fmt.Sprint(slices.Sorted(slices.Values(r.Listen)))
 			}
 		}
-		name = fmt.Sprint(key, " ", r.Rate.interval(), r.Rate.burst(), " ", name)
+		interval, burst := r.Rate.Per/time.Duration(r.Rate.Requests), cmp.Or(r.Rate.Burst, r.Rate.Requests)
+		name = fmt.Sprint(key, " ", interval, burst, " ", name)
 		seen[name]++ // routes that differ only in their condition have the same label
-		limiters[i] = table.NewLimiter(fmt.Sprint(seen[name], " ", name), r.Rate.interval(), r.Rate.burst())
+		limiters[i] = table.NewLimiter(fmt.Sprint(seen[name], " ", name), interval, burst)
 		if r.RateShared {
 			shared = append(shared, limiters[i])
 		}
@@ -75,7 +72,7 @@ func (r *compiledRoute) rateScope() string {
 		slices.Sorted(slices.Values(r.files)), r.ownCondition, r.PathRegex, r.HostRegex)
 }
 
-// RatePeers carries the counts of rate limits with [Rules.RateShared] between agents.
+// RatePeers carries the counts of rate limits with Rules.RateShared between agents.
 type RatePeers interface {
 	// SendingKey returns the number of the key for new notes.
 	SendingKey() uint8

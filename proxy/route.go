@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
@@ -19,54 +18,6 @@ import (
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
-
-// Route maps requests to a farm and a chain, a redirect, or a fixed response. A route with only
-// Rules adds them to the route that its requests would otherwise match, and one with only a Name
-// reports them under that name.
-type Route struct {
-	Name   string   // used in metrics, logs and pages; "": see Label
-	Listen []uint16 // ports of the Site's Listeners; none: all
-	Host   []string // names or "*.domain"; none: all. Case, port and trailing dot are ignored
-	Path   string   // prefix, in whole segments: "/app" is not "/apple"; "" is "/"
-	Files  []string // path.Match patterns for any path segment, such as "*.php"; none: all
-	When   string   // a condition in the language of byExpr; "": always
-
-	// PathRegex and HostRegex are RE2 patterns that must match as well, as if they were part of
-	// When. To and Redirect can use their groups, as in {path.1} or {host.NAME}. With PathRegex, To
-	// and Redirect replace the whole path, and To may have a query.
-	PathRegex, HostRegex string
-
-	// Redirect is a URL or path that replaces Path in a redirect. Nothing is appended if it
-	// contains ?, #, {path} or {uri}, and a trailing ? is removed. See also [RedirectHTTPS].
-	Redirect string
-	// Answer is the status of a Redirect (default 308), or else of a fixed response.
-	Answer int
-	Rules
-
-	Farm string
-	// Split, if not nil, replaces Farm and divides the clients between several farms. The access
-	// rules for the destinations on all of them apply, whatever the shares are.
-	Split Split
-	// To replaces Path for members, in whole segments: with Path "/reports" and To "/app",
-	// "/reports/a%2Fb?c" becomes "/app/a%2Fb?c". Trailing slashes are ignored. URLs in response
-	// headers are rewritten in reverse. "" leaves the path unchanged.
-	To string
-	// Chain chooses the member. On a route without a farm it counts only if Inherit is set, and
-	// then replaces the chain of the route that supplies the farm.
-	Chain *candidacy.Chain
-	// WhenEmpty is the fallback if the chain leaves no member: "self", "any" or "503". "" tries a
-	// healthy local origin, then a member whose health check got no response (see
-	// [node.Farm.LastResort]), and then responds with 503.
-	WhenEmpty string
-	// RetryOn lists the statuses (500, 502, 503 or 504) on which an idempotent request is retried.
-	RetryOn []int
-	// ErrorOn lists the 5xx statuses that byError counts as failures. nil: [DefaultErrorOn].
-	ErrorOn []int
-	// Hedge also sends an overdue GET or HEAD to a second member, so the request may run twice.
-	Hedge bool
-	// NoHedge disables hedging even if Hedge is set.
-	NoHedge bool
-}
 
 // compiledRoute is a compiled Route.
 type compiledRoute struct {
@@ -97,22 +48,6 @@ type compiledRoute struct {
 	hostNames       []string        // see hosts
 	hostSet         map[string]bool // of hostNames; nil if they are few
 	allowed, denied *netset.Set     // of Allow and Deny
-}
-
-// Label returns the route's name for metrics, logs and pages: Name, or else its hosts, path,
-// patterns and ports. It omits the condition, which may contain a secret.
-func (r Route) Label() string {
-	if r.Name != "" {
-		return r.Name
-	}
-	s := strings.Join(r.Host, ",") + cmp.Or(r.Path, "/")
-	if len(r.Files) > 0 {
-		s += " " + strings.Join(r.Files, ",")
-	}
-	for _, port := range r.Listen {
-		s += fmt.Sprintf(" :%d", port)
-	}
-	return s
 }
 
 // compile validates the route and fills in its derived fields.
@@ -158,7 +93,7 @@ func (r *compiledRoute) compile(newFarm farmFactory) (errs []error) {
 	if setting, err := r.compileRegex(); err != nil {
 		bad("%s: %w", setting, err)
 	}
-	if r.To != "" && !r.isTemplate(r.To) && !urlpath.IsCleanPrefix(r.To) {
+	if r.To != "" && !rewrite.IsTemplate(r.PathRegex, r.To) && !urlpath.IsCleanPrefix(r.To) {
 		bad("invalid target path %q: it must start with a slash, "+
 			"be percent-encoded and have no dot segments", r.To)
 	}
@@ -189,6 +124,17 @@ func (r *compiledRoute) compile(newFarm farmFactory) (errs []error) {
 	return errs
 }
 
+// compileRegex extends r.When and sets r.template.
+func (r *compiledRoute) compileRegex() (setting string, err error) {
+	regex := rewrite.RouteRegex{PathRegex: r.PathRegex, HostRegex: r.HostRegex, When: r.When, To: r.To}
+	if r.Redirect != RedirectHTTPS {
+		regex.Redirect = r.Redirect
+	}
+	setting, err = regex.Compile()
+	r.ownCondition, r.When, r.template = r.When, regex.When, regex.Template
+	return setting, err
+}
+
 // compileRules compiles the condition, redirect and rules. The result may contain nil errors.
 func (r *compiledRoute) compileRules(newFarm farmFactory) []error {
 	var errWhen, errAnswer error
@@ -196,7 +142,7 @@ func (r *compiledRoute) compileRules(newFarm farmFactory) []error {
 		r.when, errWhen = when.Compile(r.When)
 	}
 	respondsItself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
-	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
+	if errAnswer = checkAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
 	if r.hasBody() {
@@ -288,4 +234,18 @@ func (r *compiledRoute) matchesFile(reading string) bool {
 		}
 	}
 	return false
+}
+
+// checkAnswer validates a Route.Answer value, where 0 means unset.
+func checkAnswer(status int, redirects bool) error {
+	switch {
+	case status == 0:
+	case redirects && !slices.Contains([]int{301, 302, 303, 307, 308}, status):
+		return errors.New("a redirect needs status 301, 302, 303, 307 or 308")
+	case !redirects && status/100 == 3:
+		return errors.New("this is a redirect status: set redirect to the target")
+	case status < 200 || status > 599:
+		return errors.New("use a status from 200 to 599")
+	}
+	return nil
 }

@@ -420,9 +420,3 @@ func (x *exchange) conditionRequest(host string) *when.Request {
 	a.Query, a.Client, a.Fields = x.query, x.client.Client, a
 	return &a.Request
 }
-
-// CheckWhen validates a Route.When value.
-func CheckWhen(condition string) error {
-	_, err := when.Compile(condition)
-	return err
-}

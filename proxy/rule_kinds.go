@@ -2,19 +2,23 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"backhand/candidacy"
+	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
 	"backhand/proxy/internal/filter/errorpages"
+	"backhand/proxy/internal/filter/forwardauth"
 	"backhand/proxy/internal/filter/header"
 	"backhand/proxy/internal/filter/hold"
 	"backhand/proxy/internal/filter/limit"
 	"backhand/proxy/internal/filter/redirect"
 	"backhand/proxy/internal/filter/retry404"
 	"backhand/proxy/internal/filter/rewrite"
+	"backhand/proxy/internal/hop"
 )
 
 // ruleKind is a kind of route rule.
@@ -65,12 +69,10 @@ var ruleKinds = []ruleKind{
 		if r.ForwardAuth == nil {
 			return nil, false
 		}
-		guard, err := r.ForwardAuth.compile(r.newFarm)
-		r.errs = append(r.errs, err)
-		return guard, true
+		return r.compileForwardAuth(r.ForwardAuth), true
 	}},
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
-		if r.Redirect == "" || r.Redirect == RedirectHTTPS || r.isTemplate(r.Redirect) {
+		if r.Redirect == "" || r.Redirect == RedirectHTTPS || rewrite.IsTemplate(r.PathRegex, r.Redirect) {
 			return redirect.Captures{Target: r.template, Prefix: r.prefix, Status: r.Answer}, r.template != nil && r.To == ""
 		}
 		url, err := redirect.Parse(r.Redirect, r.prefix, r.Answer)
@@ -121,7 +123,7 @@ var ruleKinds = []ruleKind{
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {
 			if byKey[key] = nil; page != nil {
-				byKey[key] = &page.page
+				byKey[key] = (*errorpage.Opaque)(page).Page()
 			}
 		}
 		return byKey, r.responses.ErrorPages != nil
@@ -165,6 +167,26 @@ func (r *ruleInput) compileAnswer() *access.Answer {
 		a.Body, a.ContentType = []byte(r.Body), cmp.Or(r.ContentType, "text/plain; charset=utf-8")
 	}
 	return a
+}
+
+// compileForwardAuth returns the filter, which must not be used if it has recorded an error.
+func (r *ruleInput) compileForwardAuth(a *ForwardAuth) *forwardauth.Guard {
+	s := forwardauth.Settings{
+		Farm: r.newFarm(a.Farm, a.Chain), Host: a.Host, Target: a.Target,
+		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
+		AmbiguousPaths: a.AllowAmbiguousPaths,
+	}
+	for _, f := range a.RequestFields {
+		s.RequestHeaders = append(s.RequestHeaders, header.Field(f))
+	}
+	guard, setting, err := forwardauth.Compile(s)
+	switch {
+	case err != nil:
+		r.errs = append(r.errs, fmt.Errorf("forward_auth.%s: %w", setting, err))
+	case !hop.ValidFarm(a.Farm) || a.Chain == nil:
+		r.errs = append(r.errs, errors.New("forward_auth needs a farm and a chain"))
+	}
+	return guard
 }
 
 // headerRules compiles the valid fields, and records the errors of the others.

@@ -1,4 +1,4 @@
-package proxy
+package rewrite
 
 import (
 	"errors"
@@ -6,22 +6,22 @@ import (
 	"regexp"
 	"strings"
 
-	"backhand/proxy/internal/filter/rewrite"
+	"backhand/proxy/internal/when"
 )
 
+// RouteRegex holds the regular expressions of a route, and the settings that they affect.
+//
 // The regular expressions of a route become part of its condition, so that precedence and the
 // access audit need no rules for them. They run a second time for the captures of a target.
-
-// CheckRegex validates PathRegex, HostRegex and, if it uses them, To or Redirect. With an error it
-// returns the name of the setting in the configuration file.
-func (r Route) CheckRegex() (setting string, err error) {
-	return (&compiledRoute{Route: r}).compileRegex()
+type RouteRegex struct {
+	PathRegex, HostRegex string
+	When, To, Redirect   string
+	Template             *Target // To or Redirect if it uses the captures; otherwise nil
 }
 
-// compileRegex extends r.When and sets r.template.
-func (r *compiledRoute) compileRegex() (setting string, err error) {
-	var patterns rewrite.Patterns
-	r.ownCondition = r.When
+// Compile extends r.When and sets r.Template. With an error it returns the name of the setting.
+func (r *RouteRegex) Compile() (setting string, err error) {
+	var patterns Patterns
 	if patterns.Path, err = r.requireMatch("path", r.PathRegex); err != nil {
 		return "path_regex", err
 	}
@@ -29,23 +29,23 @@ func (r *compiledRoute) compileRegex() (setting string, err error) {
 		return "host_regex", err
 	}
 	switch {
-	case r.To != "" && r.isTemplate(r.To):
-		r.template, err = rewrite.ParsePath(r.To, patterns)
+	case r.To != "" && IsTemplate(r.PathRegex, r.To):
+		r.Template, err = ParsePath(r.To, patterns)
 		return "to", err
-	case r.Redirect != "" && r.Redirect != RedirectHTTPS && r.isTemplate(r.Redirect):
-		r.template, err = rewrite.ParseRedirect(r.Redirect, patterns)
+	case r.Redirect != "" && IsTemplate(r.PathRegex, r.Redirect):
+		r.Template, err = ParseRedirect(r.Redirect, patterns)
 		return "redirect", err
 	}
 	return "", nil
 }
 
-// isTemplate reports whether package rewrite expands the route's target.
-func (r *compiledRoute) isTemplate(target string) bool {
-	return r.PathRegex != "" || strings.Contains(target, "{host.") || strings.Contains(target, "{path.")
+// IsTemplate reports whether the target of a route with the given path_regex is a [Target].
+func IsTemplate(pathRegex, target string) bool {
+	return pathRegex != "" || strings.Contains(target, "{host.") || strings.Contains(target, "{path.")
 }
 
 // requireMatch compiles a pattern and adds it to the route's condition. It returns nil for "".
-func (r *compiledRoute) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
+func (r *RouteRegex) requireMatch(operand, pattern string) (*regexp.Regexp, error) {
 	if pattern == "" {
 		return nil, nil
 	}
@@ -61,5 +61,6 @@ func (r *compiledRoute) requireMatch(operand, pattern string) (*regexp.Regexp, e
 		condition += " && (" + r.When + "\n)" // it may end with a comment
 	}
 	r.When = condition
-	return re, CheckWhen(condition)
+	_, err = when.Compile(condition)
+	return re, err
 }

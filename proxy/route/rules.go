@@ -1,18 +1,15 @@
-package proxy
+package route
 
 import (
 	"cmp"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/netip"
 	"reflect"
-	"slices"
 	"time"
 
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/filter/header"
-	"backhand/proxy/internal/filter/redirect"
 )
 
 // Rules are a route's access rules, limits and header changes. The agent that accepts the client
@@ -31,7 +28,8 @@ type Rules struct {
 	// RateBy is the key of Rate: "client" or "", "header:NAME", "cookie:NAME" or "user". Requests
 	// without the key count by address.
 	RateBy string
-	// RateShared makes Rate count the requests to all agents; see [Handler.SendRates].
+	// RateShared makes Rate count the requests to all agents; see
+	// [backhand/proxy.Handler.SendRates].
 	RateShared bool
 	// RateHeaders adds X-RateLimit-Limit, -Remaining and -Reset to responses.
 	RateHeaders bool
@@ -128,81 +126,6 @@ func (r *Rules) IsZero() bool {
 	return len(r.RequestFields)+len(r.ResponseFields) == 0 && reflect.ValueOf(others).IsZero()
 }
 
-// Listener holds the per-listener settings that affect routing and responses.
-type Listener struct {
-	Name string // matches ServerConfig.Name
-	Port uint16 // for Route.Listen; 0: none
-	TLS  bool
-	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
-	BehindTLS bool
-	// NoClients limits the listener to hops, messages from other agents and the status path.
-	NoClients bool
-	// ToHTTPS redirects http to https, except for local pages, ACME and routes that name the port.
-	ToHTTPS bool
-	// ClientCAs verify client certificates for routes that require one. nil accepts none.
-	ClientCAs *x509.CertPool
-	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
-	ResponseFields []Field
-}
-
-// listener is a compiled Listener.
-type listener struct {
-	Listener
-	headerRules, httpsRules matchedRoutes // see outerRules
-}
-
-// newListeners compiles only the listeners that affect requests. Most sites have none.
-func newListeners(s *Site) (list []listener) {
-	for _, l := range s.Listeners {
-		compiled := listener{l, outerRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
-		if l.ToHTTPS {
-			compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
-		}
-		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
-			s.Routes != nil && s.Routes.compiled().byPort[l.Port] != nil {
-			list = append(list, compiled)
-		}
-	}
-	return list
-}
-
-// listener returns the named listener, or nil if it does not affect requests.
-func (s *site) listener(name string) *listener {
-	for i := range s.listeners {
-		if s.listeners[i].Name == name {
-			return &s.listeners[i]
-		}
-	}
-	return nil
-}
-
-// CheckAnswer validates a Route.Answer value, where 0 means unset.
-func CheckAnswer(status int, redirects bool) error {
-	switch {
-	case status == 0:
-	case redirects && !slices.Contains([]int{301, 302, 303, 307, 308}, status):
-		return errors.New("a redirect needs status 301, 302, 303, 307 or 308")
-	case !redirects && status/100 == 3:
-		return errors.New("this is a redirect status: set redirect to the target")
-	case status < 200 || status > 599:
-		return errors.New("use a status from 200 to 599")
-	}
-	return nil
-}
-
-// RedirectHTTPS is the Route.Redirect value that redirects http requests to https and passes
-// others.
-const RedirectHTTPS = "https"
-
-// CheckRedirect validates a Route.Redirect value.
-func CheckRedirect(target string) error {
-	if target == "" || target == RedirectHTTPS {
-		return nil
-	}
-	_, err := redirect.Parse(target, "", 0)
-	return err
-}
-
 // ResponseRules select error pages and compression for a site or a route. The agent that accepts
 // the client applies them. A field that a route leaves zero comes from a broader route or the site.
 type ResponseRules struct {
@@ -224,15 +147,17 @@ type ResponseRules struct {
 	CompressMinSize int64
 }
 
-// ErrorPage is an immutable body for error responses.
-type ErrorPage struct{ page errorpage.Page }
+// ErrorPage is an immutable body for error responses. [backhand/proxy.NewErrorPage] creates one.
+type ErrorPage errorpage.Opaque
 
-// NewErrorPage returns the page for a file with the given content, which it retains. The file's
-// extension determines the media type, unless the content is a complete HTTP response.
-func NewErrorPage(file string, content []byte) (*ErrorPage, error) {
-	page, err := errorpage.Parse(file, content)
-	if err != nil {
-		return nil, err
-	}
-	return &ErrorPage{page}, nil
-}
+// Buffering selects the bodies that the agent stores, so that slow clients do not occupy a member's
+// workers. The zero value inherits the setting of the enclosing route.
+type Buffering string
+
+// The values of Buffering, as the configuration file spells them.
+const (
+	BufferNone     Buffering = "false"
+	BufferRequest  Buffering = "request"  // read the whole request before choosing a member
+	BufferResponse Buffering = "response" // read the response at the member's speed
+	BufferBoth     Buffering = "true"
+)

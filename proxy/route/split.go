@@ -1,4 +1,4 @@
-package proxy
+package route
 
 import (
 	"fmt"
@@ -16,28 +16,6 @@ const maxSplitFarms = 16
 
 // Split gives each of several farms a percentage of a route's clients.
 type Split map[string]int
-
-// ParseSplit parses and validates the result of [Split.String], such as "canary=5 web=95". A
-// percentage may end with a percent sign.
-func ParseSplit(text string) (Split, error) {
-	s := Split{}
-	for word := range strings.FieldsSeq(text) {
-		farm, number, _ := strings.Cut(word, "=")
-		percent, err := strconv.Atoi(strings.TrimSuffix(number, "%"))
-		if err != nil {
-			return nil, fmt.Errorf("invalid share %q: want a farm and a whole percentage, "+
-				"such as canary=5", word)
-		}
-		if _, isRepeated := s[farm]; isRepeated {
-			return nil, fmt.Errorf("farm %q has two shares", farm)
-		}
-		s[farm] = percent
-	}
-	if err := s.Check(); err != nil {
-		return nil, err
-	}
-	return s, nil
-}
 
 // Check validates the names, and that the percentages add up to 100.
 func (s Split) Check() error {
@@ -80,10 +58,4 @@ func (s Split) Allows(override Split) bool {
 		sum += override[farm]
 	}
 	return sum == 100
-}
-
-// SplitOverride replaces the shares of a route at run time; see [Site.SplitOverride].
-type SplitOverride struct {
-	Shares Split  // must be valid; the route's other farms get 0
-	By     string // the operator, for Explain
 }

@@ -1,14 +1,11 @@
-package proxy
+package route
 
 import (
-	"errors"
-	"fmt"
 	"time"
 
 	"backhand/candidacy"
 	"backhand/proxy/internal/filter/forwardauth"
 	"backhand/proxy/internal/filter/header"
-	"backhand/proxy/internal/hop"
 )
 
 // ForwardAuth lets an external service decide on each request. A 2xx response admits the request,
@@ -35,31 +32,9 @@ type ForwardAuth struct {
 // Check validates the settings other than Farm and Chain. It names the invalid one as the
 // configuration file does.
 func (a *ForwardAuth) Check() (setting string, err error) {
-	return forwardauth.Check(a.settings())
-}
-
-func (a *ForwardAuth) settings() forwardauth.Settings {
-	s := forwardauth.Settings{
-		Host: a.Host, Target: a.Target,
-		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
-		AmbiguousPaths: a.AllowAmbiguousPaths,
-	}
+	s := forwardauth.Settings{Host: a.Host, Target: a.Target, CopyHeaders: a.CopyHeaders, Login: a.Login}
 	for _, f := range a.RequestFields {
 		s.RequestHeaders = append(s.RequestHeaders, header.Field(f))
 	}
-	return s
-}
-
-// compile returns the filter, which must not be used if there is an error.
-func (a *ForwardAuth) compile(newFarm farmFactory) (*forwardauth.Guard, error) {
-	s := a.settings()
-	s.Farm = newFarm(a.Farm, a.Chain)
-	guard, setting, err := forwardauth.Compile(s)
-	switch {
-	case err != nil:
-		return guard, fmt.Errorf("forward_auth.%s: %w", setting, err)
-	case !hop.ValidFarm(a.Farm) || a.Chain == nil:
-		return guard, errors.New("forward_auth needs a farm and a chain")
-	}
-	return guard, nil
+	return forwardauth.Check(s)
 }

@@ -1,0 +1,51 @@
+package proxy
+
+import "crypto/x509"
+
+// Listener holds the per-listener settings that affect routing and responses.
+type Listener struct {
+	Name string // matches ServerConfig.Name
+	Port uint16 // for Route.Listen; 0: none
+	TLS  bool
+	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
+	BehindTLS bool
+	// NoClients limits the listener to hops, messages from other agents and the status path.
+	NoClients bool
+	// ToHTTPS redirects http to https, except for local pages, ACME and routes that name the port.
+	ToHTTPS bool
+	// ClientCAs verify client certificates for routes that require one. nil accepts none.
+	ClientCAs *x509.CertPool
+	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
+	ResponseFields []Field
+}
+
+// listener is a compiled Listener.
+type listener struct {
+	Listener
+	headerRules, httpsRules matchedRoutes // see outerRules
+}
+
+// newListeners compiles only the listeners that affect requests. Most sites have none.
+func newListeners(s *Site) (list []listener) {
+	for _, l := range s.Listeners {
+		compiled := listener{l, outerRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
+		if l.ToHTTPS {
+			compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
+		}
+		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
+			s.Routes != nil && s.Routes.compiled().byPort[l.Port] != nil {
+			list = append(list, compiled)
+		}
+	}
+	return list
+}
+
+// listener returns the named listener, or nil if it does not affect requests.
+func (s *site) listener(name string) *listener {
+	for i := range s.listeners {
+		if s.listeners[i].Name == name {
+			return &s.listeners[i]
+		}
+	}
+	return nil
+}
