@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"net/netip"
 	"runtime"
 	"time"
 
@@ -9,7 +8,6 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/htpasswd"
-	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/rate"
 )
 
@@ -20,7 +18,7 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 	}
 	g := &filter.Site{HTTPSPort: s.HTTPSPort, Users: map[string]*htpasswd.File{}, HashSlots: old.shared.HashSlots}
 	if s.Routes != nil {
-		g.Networks = s.Routes.compiled().networks
+		g.Networks = s.Routes.compiled().Networks()
 	}
 	open := func(path string) {
 		switch f := old.shared.Users[path]; {
@@ -36,28 +34,8 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 	for _, r := range s.Routes.compiled().list() {
 		open(r.Users)
 	}
-	g.Limiters = newLimiters(s.Routes.compiled().list(), rates)
+	g.Limiters = s.Routes.compiled().newLimiters(rates)
 	return g
-}
-
-// takeNetworks removes the large parts of the allow and deny lists from a compiled route, because a
-// long request retains its routes across reloads. A list that is too long for the audit becomes
-// empty, but not nil.
-func (r *compiledRoute) takeNetworks() netset.Lists {
-	sets := netset.Lists{Allowed: r.allowed, Denied: r.denied}
-	r.allowed, r.denied = nil, nil
-	for _, list := range []*[]netip.Prefix{&r.Allow, &r.Deny} {
-		if len(*list) > maxSolvedNetworks {
-			*list = []netip.Prefix{}
-		}
-	}
-	return sets
-}
-
-// deniesAccess reports whether the route's response is an access rule. That excludes a response for
-// all remaining requests, and a status such as 404 for a whole path.
-func deniesAccess(r *compiledRoute) bool {
-	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
 }
 
 // checkStatusAccess guards the status page. Clients outside StatusAllow cannot guess passwords.

@@ -13,27 +13,6 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// Bypass describes requests that a route is meant to cover but that are served without its rules.
-type Bypass struct {
-	Route    int      // index of the route whose rules are skipped
-	Settings []string // the skipped settings, by their names in the configuration file
-	// By is the index of the route that serves the requests or replaces the rules. It is -1 if no
-	// route matches and the local origin serves them.
-	By int
-	// Elsewhere reports that the requests differ from the route's in their host or port.
-	Elsewhere bool
-	// Inheritable reports that the settings are access rules, which [InheritAccess] passes on.
-	Inheritable bool
-	// Example is such a request, as in "GET http://example.com/cart".
-	Example string
-	// Destination is set if the requests have other URLs than those of the route, but reach the
-	// same place, as in `/admin on farm "web"`.
-	Destination string
-	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
-	// example is then approximate.
-	Unproven bool
-}
-
 const (
 	maxBypasses       = 10
 	maxSolverAttempts = 32 // for one rule, route, port and host
@@ -42,22 +21,20 @@ const (
 	maxSolvedNetworks = 64
 )
 
-// Bypasses returns the ways around the rules of the site's routes, except for those that a route
-// with [InheritNothing] declares intended. It returns at most ten for a route, and only one for
-// settings that do not restrict access.
+// Bypasses implements [backhand/proxy.Site.Bypasses].
 //
 // For each rule and each route that could take its requests, a solver proposes a request that
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
-func (s *Site) Bypasses() (all []Bypass) {
-	a := newAccessAudit(s)
-	for _, p := range s.Routes.compiled().list() {
+func (t *routingTable) Bypasses() (all []Bypass) {
+	a := newAccessAudit(t)
+	for _, p := range t.Routes.list() {
 		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
 			continue
 		}
 		a.found = nil
-		for _, o := range s.Routes.compiled().scopes().overlapping(p) {
+		for _, o := range t.Routes.scopes().overlapping(p) {
 			if len(a.found) < maxBypasses && routesOverlap(p, o) {
 				a.checkShadowing(p, o, kinds)
 			}
@@ -148,7 +125,8 @@ func (k auditKind) hasSameRule(r, p *compiledRoute) bool {
 
 // accessAudit is the state of one call of Bypasses.
 type accessAudit struct {
-	site           *site
+	table          *routingTable
+	listeners      []Listener // those without ToHTTPS first
 	solver         when.Solver
 	notStatusPage  *when.Condition
 	conditions     map[*compiledRoute]*when.Condition // see matchCondition
@@ -160,20 +138,18 @@ type accessAudit struct {
 	keptMatches map[[2]*compiledRoute]bool          // see keepsMatch
 }
 
-func newAccessAudit(s *Site) *accessAudit {
+func newAccessAudit(t *routingTable) *accessAudit {
 	a := &accessAudit{
-		site: newSite(s), conditions: map[*compiledRoute]*when.Condition{}, pathConditions: map[*compiledRoute]*when.Condition{},
+		table: t, conditions: map[*compiledRoute]*when.Condition{}, pathConditions: map[*compiledRoute]*when.Condition{},
 		samples: map[[2]*compiledRoute]*when.Request{}, keptMatches: map[[2]*compiledRoute]bool{}, notStatusPage: when.All(),
 	}
-	if s.StatusPath != "" {
-		a.site.normalStatusPath = urlpath.Normalize(s.StatusPath) // also without Site.Status
-		a.notStatusPage = when.Not(prefixCondition(a.site.normalStatusPath))
+	if t.StatusPath != "" {
+		a.notStatusPage = when.Not(prefixCondition(t.StatusPath))
 	}
-	a.site.Listeners = nil
 	for _, toHTTPS := range [...]bool{false, true} { // examples are clearer on the first
-		for _, l := range s.Listeners {
+		for _, l := range t.Listeners {
 			if l.ToHTTPS == toHTTPS {
-				a.site.Listeners = append(a.site.Listeners, l)
+				a.listeners = append(a.listeners, l)
 			}
 		}
 	}
@@ -220,15 +196,15 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *compiledRoute, kinds []auditKin
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
-	farms, fallback := a.site.Routes.compiled().farmsOf(p), a.site.defaultOrigin
+	farms, fallback := a.table.Routes.farmsOf(p), a.table.originRoute
 	if p.isTerminal && p.Farm == "" && !refusesPath(p) { // its requests reach no farm
 		farms, fallback = nil, nil
-		for _, heir := range a.site.Routes.compiled().servingRoutes(p) {
+		for _, heir := range a.table.Routes.servingRoutes(p) {
 			farms = append(farms, heir.farms...)
 		}
 	}
 	slices.Sort(farms)
-	overlapping := a.site.Routes.compiled().scopes().overlapping(p)
+	overlapping := a.table.Routes.scopes().overlapping(p)
 	servesAll := func(o *compiledRoute) bool { return o.Farm != "" && routeCovers(o, p) }
 	if fallback != nil && !slices.Contains(farms, fallback.Farm) && (p.Farm != "" || slices.ContainsFunc(overlapping, servesAll)) {
 		fallback = nil // the rule protects other farms
@@ -267,12 +243,12 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *compiledRoute, kinds []auditKin
 
 // mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
 func (a *accessAudit) mayBeHTTPS(l Listener) bool {
-	return l.TLS || l.BehindTLS || len(a.site.Trusted) > 0
+	return l.TLS || l.BehindTLS || a.table.TrustsProxies
 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
 func (a *accessAudit) listenersOf(routes ...*compiledRoute) []Listener {
-	all := slices.Clone(a.site.Listeners)
+	all := slices.Clone(a.listeners)
 	if len(all) == 0 {
 		all = []Listener{{Port: 80}}
 	}
@@ -318,7 +294,7 @@ func (a *accessAudit) record(b Bypass) {
 
 // route returns the routes that match a request.
 func (a *accessAudit) route(req *when.Request, l Listener) matchedRoutes {
-	return a.site.Routes.compiled().find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
+	return a.table.Routes.find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
 }
 
 func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict when.Verdict) {
@@ -369,7 +345,7 @@ func needsTLS(rule *filter.Rule, req *when.Request, l Listener) bool {
 func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRoutes) *when.Condition {
 	routing, access := ls.split()
 	cause := when.All()
-	if !l.ToHTTPS || req.Scheme != "http" || len(ls) > 0 && len(ls[0].Listen) > 0 {
+	if !l.ToHTTPS || req.Scheme != "http" || ls.NamesPort() {
 		rules := appendRules(nil, routing, access, len(routing))
 		i := slices.IndexFunc(rules, func(rule *filter.Rule) bool { return needsTLS(rule, req, l) })
 		if i < 0 {
@@ -390,7 +366,7 @@ func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host st
 	if pr.servedBy != nil && pr.servedBy.isTerminal && isExceptionTo(pr.servedBy, obstacle, host) {
 		// The exception has failed because another route of the same list matches before it.
 		var earlier []*when.Condition
-		for _, r := range a.site.Routes.compiled().list() {
+		for _, r := range a.table.Routes.list() {
 			if r.isTerminal && !r.isDenyRule && r.listensOn(pr.listener.Port) &&
 				hostRank(r, host) == hostRank(obstacle, host) && routePrecedes(r, pr.servedBy, host) {
 				earlier = append(earlier, a.matchCondition(r))
@@ -404,7 +380,7 @@ func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host st
 	if pr.kind.stillApplies(obstacle, pr.protected) && pr.servedBy.Farm != "" {
 		return all[0] // an inheriting route would get the rule from it
 	}
-	for _, r := range a.site.Routes.compiled().scopes().overlapping(obstacle) {
+	for _, r := range a.table.Routes.scopes().overlapping(obstacle) {
 		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
 			continue
 		}

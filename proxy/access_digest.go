@@ -12,28 +12,22 @@ import (
 	"backhand/proxy/internal/filter/access"
 )
 
-// AccessDigests returns a digest of the access rules for each farm that clients can reach through
-// the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that
-// serves what another host protects.
-//
-// Digests are sent to other hosts, so they must not reveal secrets. They do not depend on
-// passwords or on the values with which conditions compare headers, cookies and the query, and
-// they are too short to identify a path or a network. They also ignore port numbers and file
-// names, which may differ between hosts with the same rules.
-func (s *Site) AccessDigests() map[string]uint16 {
-	if !slices.ContainsFunc(s.Listeners, func(l Listener) bool { return !l.NoClients }) {
+// AccessDigests implements [backhand/proxy.Site.AccessDigests]. Digests are sent to other hosts, so
+// they must reveal no secrets and be the same in all versions.
+func (t *routingTable) AccessDigests() map[string]uint16 {
+	if !slices.ContainsFunc(t.Listeners, func(l Listener) bool { return !l.NoClients }) {
 		return nil
 	}
 	rules := map[string][]string{}
-	fallback := newSite(s).defaultOrigin
+	fallback := t.originRoute
 	everything := &compiledRoute{hostNames: []string{""}}
-	if slices.ContainsFunc(s.Routes.compiled().list(), func(r *compiledRoute) bool { return r.isTerminal && routeCovers(r, everything) }) {
+	if slices.ContainsFunc(t.Routes.list(), func(r *compiledRoute) bool { return r.isTerminal && routeCovers(r, everything) }) {
 		fallback = nil
 	}
 	if fallback != nil {
 		rules[fallback.Farm] = nil
 	}
-	for _, r := range s.Routes.compiled().list() {
+	for _, r := range t.Routes.list() {
 		for _, farm := range r.farms {
 			if _, known := rules[farm]; !known {
 				rules[farm] = nil
@@ -43,7 +37,7 @@ func (s *Site) AccessDigests() map[string]uint16 {
 		if rule == "" {
 			continue
 		}
-		farms := s.Routes.compiled().farmsOf(r)
+		farms := t.Routes.farmsOf(r)
 		if fallback != nil && r.Farm == "" && farms == nil {
 			farms = []string{fallback.Farm}
 		}

@@ -33,7 +33,7 @@ func (rs *routeSet) matchesOtherRoutes(found matchedRoutes, s routeSearch, path 
 
 // ambiguityCheck compares the interpretations of one request's path.
 type ambiguityCheck struct {
-	site              *site
+	table             *routingTable
 	search            routeSearch
 	path              *urlpath.Path
 	isHTTPS           bool
@@ -58,7 +58,7 @@ func (i interpretation) hasFarmsOf(other interpretation) bool {
 func (c ambiguityCheck) run(found matchedRoutes) error {
 	own, reason := c.interpret(found, c.path.Normalized, urlpath.Parse), tooManyInterpretations
 	w := c.path.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
-		routes := c.site.Routes.compiled().find(nil, c.search, path, w)
+		routes := c.table.Routes.find(nil, c.search, path, w)
 		if slices.Equal(routes, found) {
 			return false
 		}
@@ -82,7 +82,7 @@ func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(
 	i := interpretation{routing: routing, via: routing.terminal(), isValid: true}
 	i.rules = appendRules(nil, nil, access, len(routing))
 	if i.via == nil {
-		i.via = c.site.originRoute
+		i.via = c.table.originRoute
 	}
 	if i.via == nil || i.via.Farm == "" {
 		return i
@@ -91,11 +91,11 @@ func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(
 	if search.req != nil { // otherwise no route has a template
 		query = search.req.Query
 	}
-	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && checksDestination(i.via) {
+	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && i.via.checksDestination() {
 		if search.req != nil {
 			search.req = withQueryOf(search.req, i.via, i.target)
 		}
-		a := arrival{site: c.site, search: search, routing: routing, access: access}
+		a := arrival{table: c.table, search: search, routing: routing, access: access}
 		a.target, a.query = parse(i.target.path), i.target.query
 		var err error
 		i.rules, err = a.appendRules(i.rules)
@@ -127,7 +127,7 @@ func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpat
 		return reason
 	}
 	// The client could also have asked for the rewritten path itself.
-	direct := c.interpret(c.site.Routes.compiled().find(nil, c.search, received.path, w), received.path, literalPath)
+	direct := c.interpret(c.table.Routes.find(nil, c.search, received.path, w), received.path, literalPath)
 	if !own.hasFarmsOf(direct) || direct.via.rewrites() {
 		return otherDestination
 	}
@@ -156,7 +156,7 @@ func (c ambiguityCheck) compareRules(own, other interpretation) string {
 }
 
 func (c ambiguityCheck) requiresHTTPS(routing matchedRoutes) bool {
-	return c.listenerRedirects && (len(routing) == 0 || len(routing[0].Listen) == 0) ||
+	return c.listenerRedirects && !routing.NamesPort() ||
 		routing.first(func(r *compiledRoute) bool { return r.Redirect == RedirectHTTPS }) != nil
 }
 

@@ -16,11 +16,7 @@ import (
 
 // checkedRoutes returns the routes that match path, or an error if the path is ambiguous.
 func checkedRoutes(s *site, path *urlpath.Path) (matchedRoutes, error) {
-	found := s.Routes.compiled().find(nil, routeSearch{}, path.Normalized, 0)
-	if !s.Routes.compiled().matchesOtherRoutes(found, routeSearch{}, path) {
-		return found, nil
-	}
-	return found, ambiguityCheck{site: s, path: path}.run(found)
+	return s.table.Find(nil, &routeRequest{Path: path})
 }
 
 func echoTarget(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RequestURI) }

@@ -121,7 +121,7 @@ func (rs *routeSet) prepareDestinations() {
 			r.inverse = sync.OnceValue(func() inverseTemplate { return r.invertTemplate(prefixes) })
 		}
 	}
-	if slices.ContainsFunc(rs.all, checksDestination) {
+	if slices.ContainsFunc(rs.all, (*compiledRoute).checksDestination) {
 		rs.destinations() // so that no request waits for it
 	}
 }

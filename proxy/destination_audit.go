@@ -21,8 +21,8 @@ const maxAliases = 32
 // farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
 func (a *accessAudit) farmsReachedBy(r *compiledRoute) []string {
 	farms := slices.Clone(r.farms)
-	for i := 0; i < len(farms) && r != a.site.originRoute; i++ {
-		for _, next := range a.site.Fallbacks[farms[i]] {
+	for i := 0; i < len(farms) && r != a.table.originRoute; i++ {
+		for _, next := range a.table.Fallbacks[farms[i]] {
 			if !slices.Contains(farms, next) {
 				farms = append(farms, next)
 			}
@@ -37,8 +37,8 @@ func (a *accessAudit) checkDestinations(p *compiledRoute) {
 	if len(kinds) == 0 || a.entrances.groups == nil {
 		return
 	}
-	serving := a.site.Routes.compiled().servingRoutes(p)
-	if o := a.site.originRoute; o != nil && (!p.isTerminal || refusesPath(p)) {
+	serving := a.table.Routes.servingRoutes(p)
+	if o := a.table.originRoute; o != nil && (!p.isTerminal || refusesPath(p)) {
 		serving = append(serving, o)
 	}
 	for _, via := range serving {
@@ -85,7 +85,7 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 		}
 	}
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
-	if hidesPath(p) || hasSameHosts && len(a.site.Routes.compiled().byPort) == 0 ||
+	if hidesPath(p) || hasSameHosts && len(a.table.Routes.byPort) == 0 ||
 		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.compiledRoute) {
 		return
 	}
@@ -98,7 +98,7 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 		for _, l := range a.listenersOf(p, g.via) {
 			for _, q.protectedHost = range hosts {
 				isSamePort := l.Port == q.listener.Port
-				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.site.Routes.compiled().byPort) > 0 {
+				if q.protectedPort = l.Port; isSamePort && q.protectedHost != "" || !isSamePort && len(a.table.Routes.byPort) > 0 {
 					a.runDestinationQuery(q)
 				}
 			}
@@ -331,11 +331,11 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 // If not, it returns the route that is the cause, or nil.
 func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *compiledRoute, d destination) (_ *compiledRoute, isGuarded bool) {
 	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
-	found, access := a.site.findProtected(nil, search, req.Path, 0)
+	found, access := a.table.findProtected(nil, search, req.Path, 0)
 	if found.via == q.guard.via && slices.Contains(found.appendGuards(nil, access), q.guard) {
 		return nil, true
 	}
-	if found.via != q.guard.via && found.via != a.site.originRoute {
+	if found.via != q.guard.via && found.via != a.table.originRoute {
 		return found.via, false
 	}
 	if refusesPath(q.protected) && found.refusal != nil && found.refusal != q.protected {
@@ -352,7 +352,7 @@ func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Reques
 	o, ls := q.entrance.compiledRoute, a.route(req, q.listener)
 	routing, access := ls.split()
 	obstacle := routing.first(func(r *compiledRoute) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
-	if obstacle == nil && !slices.Contains(routing, o) && o != a.site.originRoute {
+	if obstacle == nil && !slices.Contains(routing, o) && o != a.table.originRoute {
 		return when.Any() // a route with path parameters, which matchCondition only approximates
 	}
 	if obstacle == nil {
@@ -382,11 +382,11 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls m
 	}
 	d, ok := own.destinationOf(req.Host, req.Path, "")
 	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
-	request := arrival{a.site, search, routing, access, target, d.query, true}
+	request := arrival{a.table, search, routing, access, target, d.query, true}
 	rules, err := request.appendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
-		farm != "" && !own.hasFarm(farm) && !request.mayFallBack(rules, farm)
+		farm != "" && !own.hasFarm(farm) && !request.mayFallBack(rules, farm, false)
 }
 
 // withQueryOf returns a copy of req that has the query of d, if r has set one.

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -20,7 +18,7 @@ func inheritsAtDestination(r *compiledRoute) bool {
 }
 
 // checksDestination reports whether the requests of r may get the rules of their destination.
-func checksDestination(r *compiledRoute) bool {
+func (r *compiledRoute) checksDestination() bool {
 	return inheritsAtDestination(r) || r.Farm != "" && r.template != nil
 }
 
@@ -127,7 +125,7 @@ type protectedRequest struct {
 }
 
 // findProtected also returns the routes whose access rules apply, in the memory of buf.
-func (s *site) findProtected(
+func (t *routingTable) findProtected(
 	buf matchedRoutes, search routeSearch, path string, w urlpath.Quirks,
 ) (p protectedRequest, access matchedRoutes) {
 	var routing matchedRoutes
@@ -136,10 +134,10 @@ func (s *site) findProtected(
 		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" && !refusesPath(r) },
 		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" },
 	} {
-		routing, access = s.Routes.compiled().find(buf, search, path, w).split()
+		routing, access = t.Routes.find(buf, search, path, w).split()
 		p.via, p.numRouting = routing.terminal(), len(routing)
 		if p.via == nil {
-			p.via = s.originRoute
+			p.via = t.originRoute
 		}
 		if p.via == nil || p.via.Farm != "" {
 			break
@@ -169,7 +167,7 @@ func (p protectedRequest) appendGuards(guards []guard, access matchedRoutes) []g
 
 // arrival is a request that a route with a farm serves, as the members receive it.
 type arrival struct {
-	site    *site
+	table   *routingTable
 	search  routeSearch // its conditions see query
 	routing matchedRoutes
 	access  matchedRoutes // nil: no rule is replaced, and the request's own URL is examined too
@@ -179,17 +177,10 @@ type arrival struct {
 	wantsAll bool
 }
 
-// newArrival describes a request that its own rules have admitted. s must have its routes.
-func newArrival(x *exchange, s *site) arrival {
-	a := arrival{site: s, search: x.newRouteSearch(), routing: x.routes, access: x.accessRoutes, target: x.path, query: x.query}
-	if x.rewrittenPath != nil {
-		a.target, a.query = urlpath.Parse(x.upstreamPath()), strings.TrimPrefix(headers.UnsafeString(x.upstreamQuery()), "?")
-	}
-	if s.Routes.compiled().hasConditions {
-		a.search.req = x.conditionRequest(a.search.host)
-		a.search.req.Query, x.conditionReq.RawQuery = a.query, a.query
-	}
-	return a
+// newArrival describes a request that its own rules have admitted. target and query are those for
+// the members, and req.Values must have that query too.
+func (t *routingTable) newArrival(req *routeRequest, routing, access matchedRoutes, target urlpath.Path, query string) arrival {
+	return arrival{table: t, search: req.newSearch(), routing: routing, access: access, target: target, query: query}
 }
 
 // appendRules appends the access rules of the destination that rules does not have yet.
@@ -197,7 +188,7 @@ func (a arrival) appendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	own := a.routing.terminal()
 	if own.template != nil {
 		// An older agent of the member would serve its status page.
-		if isStatus, err := a.site.matchStatusPath(new(a.target)); isStatus || err != nil {
+		if isStatus, err := a.table.matchStatusPath(new(a.target)); isStatus || err != nil {
 			return nil, failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 		}
 		var err error
@@ -222,7 +213,7 @@ func (a arrival) inherits() bool {
 // appendTargetRules appends the access rules of each other way in which a client of this host and
 // port can reach the target of a rewrite with captures.
 func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	rs, own, passed := a.site.Routes.compiled(), a.routing.terminal(), rules
+	rs, own, passed := a.table.Routes, a.routing.terminal(), rules
 	if own.Inherit == InheritNothing || !rs.destinations().hasGuards {
 		return rules, nil
 	}
@@ -284,7 +275,7 @@ func (a arrival) rulesOfURL(path urlpath.Path, via *compiledRoute) ([]*filter.Ru
 		return r != via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
-		routing, access := a.site.Routes.compiled().find(nil, s, path, w).split()
+		routing, access := a.table.Routes.find(nil, s, path, w).split()
 		if r := routing.terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.terminal().hasFarm) {
 			return nil
 		}
@@ -312,7 +303,7 @@ func (rs *routeSet) withInheritedRules(r *compiledRoute, s routeSearch) matchedR
 // appendInheritedRules appends the rules that protect the target on a farm, unless the request's
 // routes have or replace them. It considers every interpretation of the target.
 func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
-	if !a.site.Routes.compiled().destinations().hasGuards {
+	if !a.table.Routes.destinations().hasGuards {
 		return rules, nil
 	}
 	var buf [4]guard
@@ -343,63 +334,35 @@ func (a arrival) replaces(g guard) bool {
 
 // mayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
 // It is too late to apply other rules, and applying them to every request would restrict the
-// route's own farm.
-func (a arrival) mayFallBack(passed []*filter.Rule, farm string) bool {
-	return !a.inherits() || a.hasAllRules(passed, farm)
-}
-
-// hasAllRules reports whether passed includes the rules that protect the target on a farm.
-func (a arrival) hasAllRules(passed []*filter.Rule, farm string) bool {
-	rules, err := a.appendInheritedRules(slices.Clip(passed), farm)
-	return err == nil && len(rules) == len(passed)
-}
-
-// isFallbackClosed reports whether a fallback farm protects the path of a request whose route
-// inherits, or whose path is ambiguous. x may be nil. It uses the current site, because x has
-// dropped its own routes.
-func isFallbackClosed(x *exchange, farm string) bool {
-	if x == nil || x.routes.terminal() == nil {
-		return false
-	}
-	s := x.h.site.Load()
-	if s.Routes == nil || !inheritsAtDestination(x.routes.terminal()) && !x.path.IsAmbiguous() {
-		return false
-	}
-	var passed []*filter.Rule
-	if x.rules != nil {
-		passed = x.rules.Rules
-	}
-	search := x.newRouteSearch()
-	if s.Routes.compiled().hasConditions {
-		search.req = x.conditionRequest(search.host)
-	}
-	isAmbiguous := s.Routes.compiled().matchesOtherRoutes(s.Routes.compiled().find(nil, search, x.path.Normalized, 0), search, &x.path)
-	a := newArrival(x, s)
+// route's own farm. isAmbiguous is the result of [routingTable.IsAmbiguous].
+func (a arrival) mayFallBack(passed []*filter.Rule, farm string, isAmbiguous bool) bool {
 	if isAmbiguous { // the routes of another interpretation may inherit, and replace nothing
 		a.access = nil
-		return !a.hasAllRules(passed, farm)
+	} else if !a.inherits() {
+		return true
 	}
-	return !a.mayFallBack(passed, farm)
+	rules, err := a.appendInheritedRules(slices.Clip(passed), farm)
+	return err == nil && len(rules) == len(passed)
 }
 
 // appendGuardsOf appends the rules of the URLs that lead to d. It may omit the request's own URL,
 // rules that the request has passed or replaces, and all but one of equal rules.
 func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
 	var buf [4]*compiledRoute
-	s, own := a.site, a.routing.terminal()
+	t, own := a.table, a.routing.terminal()
 	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
 		// A rule for /admin on this farm covers /admin/reports, even if that URL goes to another farm.
 		search := a.search
 		if own.rewrites() {
 			search.farm = d.farm
 		}
-		if p, access := s.findProtected(buf[:], search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
+		if p, access := t.findProtected(buf[:], search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
 			guards = p.appendGuards(guards, access)
 		}
 	}
 	d.path = urlpath.WithoutParameters(d.path)
 	known := map[*compiledRoute][2]int{} // the bounds of a route's part of guards
-	s.Routes.compiled().destinations().visit(a.search, d, func(c *guardClass) {
+	t.Routes.destinations().visit(a.search, d, func(c *guardClass) {
 		overrides := func(r *compiledRoute) bool { return c.sample.isOverriddenBy(r, own) }
 		if !c.isMixed && slices.ContainsFunc(a.access, overrides) || !c.mayProtect(a.search, d.path) {
 			return
@@ -413,7 +376,7 @@ func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 				bounds[0] = len(guards)
 				paths, hasArguments := via.pathsTo(a.search.host, d)
 				for i := 0; hasArguments && i < len(paths); i++ {
-					if p, access := s.findProtected(buf[:], a.search, paths[i], w); p.via == via {
+					if p, access := t.findProtected(buf[:], a.search, paths[i], w); p.via == via {
 						guards = p.appendGuards(guards, access)
 					}
 				}

@@ -66,16 +66,16 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit Inherita
 		list = append(list, r)
 	}
 	config := siteWith(t, false, list...)
-	audit := newAccessAudit(config)
-	s, values := audit.site, &countingValues{}
+	audit := newAccessAudit(config.newTable(true))
+	s, values := audit.table, &countingValues{}
 	paths := []string{"/p7/a"}
 	if guard != "distinct" && guard != "rate" { // otherwise all n rules apply to the directory
 		paths = append(paths, "/any/app/7-a")
 	}
 	for _, path := range paths {
-		a := arrival{site: s, search: routeSearch{host: "example.com", req: &when.Request{Fields: values}}}
-		a.routing, a.access = s.Routes.compiled().find(nil, a.search, path, 0).split()
-		if !checksDestination(a.routing.terminal()) {
+		a := arrival{table: s, search: routeSearch{host: "example.com", req: &when.Request{Fields: values}}}
+		a.routing, a.access = s.Routes.find(nil, a.search, path, 0).split()
+		if !a.routing.terminal().checksDestination() {
 			continue
 		}
 		d, _ := a.routing.terminal().destinationOf("example.com", path, "")
@@ -88,8 +88,8 @@ func measureRewrites(t *testing.T, n int, target, guard string, inherit Inherita
 		}))
 		w.lookups += values.reads
 	}
-	for _, p := range s.Routes.compiled().all {
-		for _, via := range s.Routes.compiled().servingRoutes(p) {
+	for _, p := range s.Routes.all {
+		for _, via := range s.Routes.servingRoutes(p) {
 			if kinds := guardKindsOf(p); kinds != nil {
 				w.entrances += len(audit.findEntrances(p, via, kinds))
 			}

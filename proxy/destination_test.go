@@ -108,12 +108,12 @@ func TestRewriteCountsARateOnce(t *testing.T) {
 
 func TestRulesOfADestinationAllocateNothing(t *testing.T) {
 	chain, inherit := anyChain(t), Rules{Inherit: InheritAccess}
-	s := newSite(siteWith(t, false,
+	s := siteWith(t, false,
 		Route{Farm: "web", Chain: chain, Rules: Rules{Deny: networks("192.0.2.1/32")}},
 		Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: Rules{Allow: networks("10.0.0.0/8")}},
-		Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit}))
-	a := arrival{site: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
-	a.routing, a.access = s.Routes.compiled().find(nil, a.search, "/en/a/b", 0).split()
+		Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit}).newTable(true)
+	a := arrival{table: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
+	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).split()
 	if n := testing.AllocsPerRun(100, func() { _, _ = a.appendRules(nil) }); n != 0 {
 		t.Errorf("a request allocates %v times", n)
 	}

@@ -49,12 +49,12 @@ type keyedEntrance struct {
 }
 
 func (a *accessAudit) indexEntrances() {
-	routes := slices.Clone(a.site.Routes.compiled().list())
-	if len(a.site.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*compiledRoute).rewrites) {
+	routes := slices.Clone(a.table.Routes.list())
+	if len(a.table.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*compiledRoute).rewrites) {
 		return
 	}
-	if a.site.originRoute != nil {
-		routes = append(routes, a.site.originRoute)
+	if a.table.originRoute != nil {
+		routes = append(routes, a.table.originRoute)
 	}
 	var scopes []*compiledRoute
 	ix, byKey, order := &a.entrances, map[string]*entranceGroup{}, 0
@@ -156,7 +156,7 @@ func (a *accessAudit) findEntrances(p, via *compiledRoute, kinds []auditKind) (f
 func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 	o, p, k := group.members[0].compiledRoute, g.route, g.kind
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
-	isOneSite := hasSameHosts && len(a.site.Routes.compiled().byPort) == 0
+	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {
 	case inheritsAtDestination(o) && (hidesPath(p) || isOneSite):
 		return false

@@ -33,7 +33,7 @@ func newListeners(s *Site) (list []listener) {
 			compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
 		}
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
-			s.Routes != nil && s.Routes.compiled().byPort[l.Port] != nil {
+			s.Routes.compiled().NamesPort(l.Port) {
 			list = append(list, compiled)
 		}
 	}

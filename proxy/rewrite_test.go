@@ -278,7 +278,7 @@ func FuzzRewrite(f *testing.F) {
 		for name, rs := range routes {
 			rt := rs.set.list()[0]
 			at := urlpath.Parse(raw)
-			found, err := checkedRoutes(&site{Site: Site{Routes: rs}}, &at)
+			found, err := checkedRoutes(newSite(&Site{Routes: rs}), &at)
 			if err != nil || found.terminal() != rt {
 				continue
 			}

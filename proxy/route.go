@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -249,3 +250,29 @@ func checkAnswer(status int, redirects bool) error {
 	}
 	return nil
 }
+
+// takeNetworks removes the large parts of the allow and deny lists from a compiled route, because a
+// long request retains its routes across reloads. A list that is too long for the audit becomes
+// empty, but not nil.
+func (r *compiledRoute) takeNetworks() netset.Lists {
+	sets := netset.Lists{Allowed: r.allowed, Denied: r.denied}
+	r.allowed, r.denied = nil, nil
+	for _, list := range []*[]netip.Prefix{&r.Allow, &r.Deny} {
+		if len(*list) > maxSolvedNetworks {
+			*list = []netip.Prefix{}
+		}
+	}
+	return sets
+}
+
+// deniesAccess reports whether the route's response is an access rule. That excludes a response for
+// all remaining requests, and a status such as 404 for a whole path.
+func deniesAccess(r *compiledRoute) bool {
+	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
+}
+
+// Index returns the route's position in the configured list.
+func (r *compiledRoute) Index() int { return r.index }
+
+// OwnCondition returns When as it was configured, without the regular expressions.
+func (r *compiledRoute) OwnCondition() string { return r.ownCondition }

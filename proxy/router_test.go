@@ -182,7 +182,7 @@ func BenchmarkPath(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				at := urlpath.Parse(path)
-				_, _ = s.matchStatusPath(&at)
+				_, _ = s.table.matchStatusPath(&at)
 				_, _ = checkedRoutes(s, &at)
 			}
 		})

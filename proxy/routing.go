@@ -1,0 +1,111 @@
+package proxy
+
+import (
+	"cmp"
+	"strings"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+)
+
+// routerRequest describes the request to the router of s, which must have its routes.
+func (x *exchange) routerRequest(s *site) routeRequest {
+	req := routeRequest{Host: x.hostName, Path: &x.path, IsHTTPS: x.client.Proto == "https"}
+	if l := x.listener; l != nil {
+		req.Port, req.ToHTTPS = l.Port, l.ToHTTPS
+	}
+	if s.hasConditions {
+		req.Values = x.conditionRequest()
+	}
+	return req
+}
+
+func (x *exchange) conditionRequest() *when.Request {
+	if x.conditionReq == nil {
+		x.conditionReq = &conditionRequest{}
+	}
+	a := x.conditionReq
+	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
+	// Some servers accept "post" as POST.
+	a.Method, a.Scheme, a.Host = strings.ToUpper(headers.UnsafeString(x.req.Method)), x.client.Proto, x.hostName
+	a.Query, a.Client, a.Fields = x.query, x.client.Client, a
+	return &a.Request
+}
+
+// findRoute routes a client's request and applies the rules.
+func (x *exchange) findRoute() error {
+	req := x.routerRequest(x.site)
+	found, err := x.site.table.Find(x.routesBuf[:], &req)
+	if err != nil {
+		return err
+	}
+	x.routes, x.accessRoutes = found.split()
+	x.outcome.Route = x.routes.servingLabel()
+	hasRules := x.routes.HasRules() || x.site.rules != nil ||
+		x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
+	switch rt := x.routes.terminal(); {
+	case rt != nil && rt.Farm != "":
+		x.route, hasRules = x.site.Routes.all[rt.Index()], hasRules || rt.To != ""
+		if own := x.routes.ChainOverride(); own != nil {
+			x.route = x.site.Routes.all[own.Index()].applyChain(x.route)
+		}
+		if rt.Split != nil {
+			x.route = chooseSide(x)
+		}
+		x.outcome.Farm = x.route.Farm
+	case rt == nil && x.site.defaultOrigin != nil:
+		x.outcome.Farm = x.site.defaultOrigin.Farm
+	}
+	if err := checkLoop(x); err != nil {
+		return err
+	}
+	if hasRules {
+		if err := x.applyRules(); err != nil {
+			if rejection, ok := err.(*filter.Rejection); ok {
+				x.outcome.Route = cmp.Or(found.rejectingLabel(rejection.Rule), x.outcome.Route)
+				return rejection.Err
+			}
+			return err
+		}
+	}
+	if x.route == nil && x.site.defaultOrigin == nil {
+		return failure.Newf(failure.NoRoute, "host %q, path %q", x.hostName, x.path.Normalized)
+	}
+	return x.checkMaxForwards()
+}
+
+// newArrival describes a request that its own rules have admitted. s must have its routes.
+func newArrival(x *exchange, s *site) arrival {
+	req, target, query := x.routerRequest(s), x.path, x.query
+	if x.rewrittenPath != nil {
+		target = urlpath.Parse(x.upstreamPath())
+		query = strings.TrimPrefix(headers.UnsafeString(x.upstreamQuery()), "?")
+	}
+	if req.Values != nil {
+		req.Values.Query, x.conditionReq.RawQuery = query, query
+	}
+	return s.table.newArrival(&req, x.routes, x.accessRoutes, target, query)
+}
+
+// isFallbackClosed reports whether a fallback farm protects the path of a request whose route
+// inherits, or whose path is ambiguous. x may be nil. It uses the current site, because x has
+// dropped its own routes.
+func isFallbackClosed(x *exchange, farm string) bool {
+	if x == nil || x.routes.terminal() == nil {
+		return false
+	}
+	s := x.h.site.Load()
+	if s.Routes == nil || !x.routes.terminal().checksDestination() && !x.path.IsAmbiguous() {
+		return false
+	}
+	var passed []*filter.Rule
+	if x.rules != nil {
+		passed = x.rules.Rules
+	}
+	req := x.routerRequest(s)
+	isAmbiguous := s.table.IsAmbiguous(&req) // before newArrival replaces the query
+	return !newArrival(x, s).mayFallBack(passed, farm, isAmbiguous)
+}

@@ -1,0 +1,105 @@
+package proxy
+
+import (
+	"math/bits"
+	"slices"
+
+	"backhand/proxy/internal/filter"
+)
+
+// combination says whose rules of one kind apply if several matching routes have one.
+type combination uint8
+
+const (
+	allRoutes         combination = iota // the most specific first
+	allRoutesReversed                    // so that the most specific has the last word
+	allByNarrowness                      // the narrowest paths first
+	firstRoute
+	narrowestRoute
+	routesInEffect  // see matchedRoutes.inEffect
+	inheritedRoutes // all that the request reaches only by inheritance
+)
+
+// choose reduces and orders ls in place. Each of its routes has a rule of the kind.
+func (c combination) choose(ls matchedRoutes) matchedRoutes {
+	switch c {
+	case allRoutesReversed:
+		slices.Reverse(ls)
+	case allByNarrowness, narrowestRoute:
+		slices.SortStableFunc(ls, func(a, b *compiledRoute) int { return compareNarrowness(b, a) })
+	case routesInEffect:
+		n := 0
+		for r := range ls.inEffect(func(*compiledRoute) bool { return true }) {
+			ls[n], n = r, n+1
+		}
+		return ls[:n]
+	}
+	if c == firstRoute || c == narrowestRoute {
+		return ls[:1]
+	}
+	return ls
+}
+
+// kinds returns the bit set of the kinds of rules that the routes have.
+func (ls matchedRoutes) kinds() (set uint64) {
+	for _, r := range ls {
+		set |= r.kinds
+	}
+	return set
+}
+
+// appendRules appends the access rules of guards and the other rules of routes, except for those
+// that list already has. The first numRouting guards are not inherited.
+func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting int) []*filter.Rule {
+	var buf [8]*compiledRoute
+	known, kinds := list, routes.kinds()|guards.kinds()
+	for ; kinds != 0; kinds &= kinds - 1 {
+		k := bits.TrailingZeros64(kinds)
+		kind, candidates, chosen := &ruleKinds[k], routes, buf[:0]
+		if kind.combine == inheritedRoutes {
+			candidates = guards[min(numRouting, len(guards)):]
+		} else if kind.access {
+			candidates = guards
+		}
+		for _, r := range candidates {
+			if r.rules[k] != nil {
+				chosen = append(chosen, r)
+			}
+		}
+		if len(chosen) > 1 {
+			chosen = kind.combine.choose(chosen)
+		}
+		for _, r := range chosen {
+			if !slices.Contains(known, r.rules[k]) {
+				list = append(list, r.rules[k])
+			}
+		}
+	}
+	return list
+}
+
+// outerRules compiles the settings of a listener or the site as a route for all paths, which
+// follows the routes of a request. It returns nil if there are none, and skips invalid ones.
+func outerRules(from string, settings Route) matchedRoutes {
+	r := &compiledRoute{Route: settings}
+	if r.compileFilters(from, nil); r.kinds == 0 {
+		return nil
+	}
+	return matchedRoutes{r}
+}
+
+// reservedHeaders returns the request headers that only filters may set; see filter.Reserver.
+func (rs *routeSet) reservedHeaders() (names []string) {
+	for _, r := range rs.list() {
+		for _, rule := range r.rules {
+			if rule == nil {
+				continue
+			}
+			if f, ok := rule.Filter.(filter.Reserver); ok {
+				names = append(names, f.ReservedHeaders()...)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Clone(slices.Compact(names))
+}

@@ -1,0 +1,37 @@
+package proxy
+
+// Bypass describes requests that a route is meant to cover but that are served without its rules.
+type Bypass struct {
+	Route    int      // index of the route whose rules are skipped
+	Settings []string // the skipped settings, by their names in the configuration file
+	// By is the index of the route that serves the requests or replaces the rules. It is -1 if no
+	// route matches and the local origin serves them.
+	By int
+	// Elsewhere reports that the requests differ from the route's in their host or port.
+	Elsewhere bool
+	// Inheritable reports that the settings are access rules, which [InheritAccess] passes on.
+	Inheritable bool
+	// Example is such a request, as in "GET http://example.com/cart".
+	Example string
+	// Destination is set if the requests have other URLs than those of the route, but reach the
+	// same place, as in `/admin on farm "web"`.
+	Destination string
+	// Unproven reports that the conditions were too complex to confirm or rule out the bypass. The
+	// example is then approximate.
+	Unproven bool
+}
+
+// Bypasses returns the ways around the rules of the site's routes, except for those that a route
+// with [InheritNothing] declares intended. It returns at most ten for a route, and only one for
+// settings that do not restrict access.
+func (s *Site) Bypasses() []Bypass { return s.newTable(true).Bypasses() }
+
+// AccessDigests returns a digest of the access rules for each farm that clients can reach through
+// the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that
+// serves what another host protects.
+//
+// Digests are sent to other hosts, so they must not reveal secrets. They do not depend on
+// passwords or on the values with which conditions compare headers, cookies and the query, and
+// they are too short to identify a path or a network. They also ignore port numbers and file
+// names, which may differ between hosts with the same rules.
+func (s *Site) AccessDigests() map[string]uint16 { return s.newTable(true).AccessDigests() }

@@ -1,0 +1,96 @@
+package proxy
+
+import (
+	"strings"
+
+	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/when"
+)
+
+// tableConfig holds the settings of a site that determine where a request goes.
+type tableConfig struct {
+	Routes     *routeSet // nil: none
+	HasOrigin  bool      // a local origin serves the requests without a terminal route
+	OriginFarm string    // the farm of that origin
+	StatusPath string    // normalized; "": no status page
+
+	// Only the analyses use these.
+	Listeners     []Listener
+	Fallbacks     map[string][]string // the farms to which each farm forwards
+	TrustsProxies bool                // a proxy can declare a request to be https
+}
+
+// routingTable routes the requests of a site, and analyzes its routes.
+type routingTable struct {
+	tableConfig
+	originRoute *compiledRoute // stands for the local origin; may be nil
+}
+
+// newTable returns the table for c. It retains the contents of c, which must not change.
+func newTable(c tableConfig) *routingTable {
+	t := &routingTable{tableConfig: c}
+	if c.HasOrigin {
+		t.originRoute = &compiledRoute{
+			Route: Route{Farm: c.OriginFarm}, farms: []string{c.OriginFarm}, index: -1,
+			hostNames: []string{""}, isTerminal: true, rules: make([]*filter.Rule, len(ruleKinds)),
+		}
+	}
+	return t
+}
+
+// routeRequest holds the parts of a client's request that select its routes.
+type routeRequest struct {
+	Host string // normalized
+	Path *urlpath.Path
+	// Values is the input of conditions, and may be nil if there are none. A lookup sets its Path.
+	Values  *when.Request
+	Port    uint16 // of the listener
+	IsHTTPS bool
+	ToHTTPS bool // the listener redirects http to https
+}
+
+func (req *routeRequest) newSearch() routeSearch {
+	return routeSearch{port: req.Port, host: req.Host, req: req.Values}
+}
+
+// Find returns the routes of a request, reusing the memory of buf. It returns an error if a member
+// could interpret the path in a way that has another destination or other access rules.
+func (t *routingTable) Find(buf matchedRoutes, req *routeRequest) (matchedRoutes, error) {
+	s := req.newSearch()
+	found := t.Routes.find(buf, s, req.Path.Normalized, 0)
+	if !t.Routes.matchesOtherRoutes(found, s, req.Path) {
+		return found, nil
+	}
+	return found, ambiguityCheck{t, s, req.Path, req.IsHTTPS, req.ToHTTPS}.run(found)
+}
+
+// IsAmbiguous reports whether the interpretations of the request's path match different routes.
+func (t *routingTable) IsAmbiguous(req *routeRequest) bool {
+	s := req.newSearch()
+	return t.Routes.matchesOtherRoutes(t.Routes.find(nil, s, req.Path.Normalized, 0), s, req.Path)
+}
+
+// matchStatusPath reports whether path belongs to the status page. As with routes, all its
+// interpretations must agree. The path without the trailing slash matches too, so that access is
+// checked before the redirect.
+func (t *routingTable) matchStatusPath(path *urlpath.Path) (bool, error) {
+	matches := t.isStatusPath(path.Normalized)
+	if other := path.FindAmbiguity(func(reading string, _ urlpath.Quirks) bool { return t.isStatusPath(reading) != matches }); other != 0 {
+		return false,
+			failure.NewAmbiguousPath(other.AmbiguousPart(path.Raw), "only some interpretations "+
+				"match the status page")
+	}
+	return matches, nil
+}
+
+// isStatusPath reports whether path is under the status path, or equals it without the final slash.
+func (t *routingTable) isStatusPath(path string) bool {
+	if t.StatusPath == "" {
+		return false
+	}
+	path = urlpath.WithoutParameters(path)
+	return strings.HasPrefix(path, t.StatusPath) ||
+		len(path)+1 == len(t.StatusPath) && strings.HasPrefix(t.StatusPath, path)
+}
