@@ -31,10 +31,10 @@ func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter
 		}
 	}
 	open(s.StatusUsers)
-	for _, r := range s.Routes.compiled().list() {
+	for _, r := range s.Routes.compiled().All() {
 		open(r.Users)
 	}
-	g.Limiters = s.Routes.compiled().newLimiters(rates)
+	g.Limiters = s.Routes.compiled().NewLimiters(rates)
 	return g
 }
 

@@ -11,13 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/urlpath"
 )
-
-// checkedRoutes returns the routes that match path, or an error if the path is ambiguous.
-func checkedRoutes(s *site, path *urlpath.Path) (matchedRoutes, error) {
-	return s.table.Find(nil, &routeRequest{Path: path})
-}
 
 func echoTarget(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RequestURI) }
 

@@ -1,11 +1,11 @@
 package proxy
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/urlpath"
 )
 
 func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
@@ -106,15 +106,34 @@ func TestRewriteCountsARateOnce(t *testing.T) {
 	}
 }
 
-func TestRulesOfADestinationAllocateNothing(t *testing.T) {
-	chain, inherit := anyChain(t), Rules{Inherit: InheritAccess}
-	s := siteWith(t, false,
-		Route{Farm: "web", Chain: chain, Rules: Rules{Deny: networks("192.0.2.1/32")}},
-		Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: Rules{Allow: networks("10.0.0.0/8")}},
-		Route{Path: "/en", Farm: "web", Chain: chain, To: "/", Rules: inherit}).newTable(true)
-	a := arrival{table: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
-	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).split()
-	if n := testing.AllocsPerRun(100, func() { _, _ = a.appendRules(nil) }); n != 0 {
-		t.Errorf("a request allocates %v times", n)
+// If only one of many rewriting routes protects a destination, the index must find that route and
+// its rules must apply.
+func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
+	for target, request := range map[string]string{
+		"/app/N-{path.1}":                  "/app/N-a",
+		"/app/{path.1}.N":                  "/app/a.N",
+		"/app/index.php?site=N&p={path.1}": "/app/index.php?p=a&%73ite=N",
+		"/app/N":                           "/app/N/a",
+	} {
+		list := []Route{{Farm: "web", Chain: anyChain(t), Rules: Rules{Inherit: InheritAccess}}}
+		for _, n := range []string{"1", "2", "12", "21"} {
+			r := Route{Path: "/p" + n, Farm: "web", Chain: anyChain(t), To: strings.ReplaceAll(target, "N", n)}
+			if r.Allow = networks("10.0.0." + n + "/32"); strings.Contains(target, "{") {
+				r.PathRegex = "^" + r.Path + "/(.*)$"
+			}
+			list = append(list, r)
+		}
+		explain := explainerOf(siteWith(t, false, list...))
+		for n, want := range map[string]string{"1": "10.0.0.1/32", "12": "10.0.0.12/32", "3": ""} {
+			got := ""
+			for _, m := range explain(Question{Host: "x.test", Target: strings.ReplaceAll(request, "N", n), RouteOnly: true}).Rules {
+				if m.Key == "allow" {
+					got += m.Value
+				}
+			}
+			if strings.TrimSuffix(got, "/32") != strings.TrimSuffix(want, "/32") {
+				t.Errorf("%s for %s: got allow %q, want %q", request, n, got, want)
+			}
+		}
 	}
 }

@@ -9,8 +9,8 @@
 //	accept    server.go, connections.go    connection limits, PROXY protocol, TLS, shutdown
 //	parse     http1*.go to http3*.go       the downstream of each HTTP version
 //	dispatch  exchange.go                  local page, hop or route
-//	route     router.go, route.go          host, path and conditions select farm and rules
-//	rules     pipeline.go, rule_kinds.go   filters: access control, redirects, rewrites, limits
+//	route     routing.go, routes.go        host, path and conditions select farm and rules
+//	rules     pipeline.go                  filters: access control, redirects, rewrites, limits
 //	body      request_body.go              read first if short, otherwise streamed
 //	balance   balance.go                   the chain, forwards and when_empty
 //	try       retry.go, attempt.go         one member after another
@@ -32,8 +32,9 @@
 //	local_handler.go                   the status page and other local handlers
 //	tracing*.go                        trace headers, sampling and spans
 //	explain.go                         where a hypothetical request would go
-//	access_*.go, route_overlap.go      static analysis and digests of access rules
+//	site_analysis.go                   static analysis and digests of access rules
 //
 // Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal. The
-// route rules are under internal/filter.
+// settings of routes are in package route, internal/router interprets them, and their rules are
+// under internal/filter.
 package proxy

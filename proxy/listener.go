@@ -1,6 +1,10 @@
 package proxy
 
-import "crypto/x509"
+import (
+	"crypto/x509"
+
+	"backhand/proxy/internal/router"
+)
 
 // Listener holds the per-listener settings that affect routing and responses.
 type Listener struct {
@@ -22,15 +26,15 @@ type Listener struct {
 // listener is a compiled Listener.
 type listener struct {
 	Listener
-	headerRules, httpsRules matchedRoutes // see outerRules
+	headerRules, httpsRules router.Matches // see router.OuterRules
 }
 
 // newListeners compiles only the listeners that affect requests. Most sites have none.
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
-		compiled := listener{l, outerRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
+		compiled := listener{l, router.OuterRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
 		if l.ToHTTPS {
-			compiled.httpsRules = outerRules("listen", Route{Redirect: RedirectHTTPS})
+			compiled.httpsRules = router.OuterRules("listen", Route{Redirect: RedirectHTTPS})
 		}
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
 			s.Routes.compiled().NamesPort(l.Port) {

@@ -7,6 +7,7 @@ import (
 
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/router"
 )
 
 // selectRules sets x.rules to the filters' view of the request, with the rules that apply to it.
@@ -23,7 +24,7 @@ func (x *exchange) selectRules() {
 		Cert: x.connInfo.cert, Context: r.Context, Rules: r.Rules[:0], Scratch: r.Scratch[:0],
 		Fetch: r.Fetch, RequestID: r.RequestID, Reserved: x.site.reservedHeaders, Memory: x.h.memory,
 	}
-	var buf [8]*compiledRoute
+	var buf [8]*router.Route
 	routes := append(buf[:0], x.routes...)
 	if !x.isLocal {
 		if l := x.listener; l != nil {
@@ -37,7 +38,7 @@ func (x *exchange) selectRules() {
 			routes = append(routes, x.site.defaultRules()...)
 		}
 	}
-	r.Rules = appendRules(r.Rules, routes, x.accessRoutes, len(x.routes))
+	r.Rules = router.AppendRules(r.Rules, routes, x.accessRoutes, len(x.routes))
 	x.rules, x.numOwnRules = r, len(r.Rules)
 }
 
@@ -50,7 +51,7 @@ func (x *exchange) applyRules() error {
 	err := r.Admit(0)
 	x.hostOverride, x.rewrittenPath, x.rewrittenQuery = r.UpstreamHost, r.UpstreamPath, r.UpstreamQuery
 	if err == nil && x.route != nil && (x.rewrittenPath != nil || x.route.To == "") &&
-		x.routes.terminal().checksDestination() {
+		x.routes.Terminal().ChecksDestination() {
 		err = x.admitDestination()
 	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
@@ -66,7 +67,7 @@ func (x *exchange) applyRules() error {
 // already admitted the request do not run again, so a rate counts it once.
 func (x *exchange) admitDestination() error {
 	r, from := x.rules, len(x.rules.Rules)
-	rules, err := newArrival(x, x.site).appendRules(r.Rules)
+	rules, err := newArrival(x, x.site).AppendRules(r.Rules)
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 		Route{Path: "/unused", Farm: "web"},
 	)
 	deny, allow := weak.Make(&denied[0]), weak.Make(&allowed[0])
-	set, other := weak.Make(site.Routes.compiled().Networks()[0].Denied), weak.Make(site.Routes.set.list()[4])
+	set, other := weak.Make(site.Routes.compiled().Networks()[0].Denied), weak.Make(site.Routes.set.All()[4])
 	return site, func() (parts []string) {
 		for part, isRetained := range map[string]bool{
 			"deny list": deny.Value() != nil, "allow list": allow.Value() != nil,

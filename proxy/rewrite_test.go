@@ -12,6 +12,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/urlpath"
 )
 
@@ -75,8 +76,8 @@ func TestRewrittenPaths(t *testing.T) {
 		{"escape if only some separators count", "/", "/app", `/a%2Fb\..\..\secret`, ""},
 	} {
 		rs := rewriting(t, tc.path, tc.to)
-		rt := rs.set.list()[0]
-		if routeOf(rs, "", tc.raw) != rt && tc.want != "" {
+		rt := rs.set.All()[0]
+		if found, _ := findRoutes(rs, tc.raw); found.Terminal() != rt && tc.want != "" {
 			t.Errorf("%s: %s does not match %s", tc.what, tc.raw, tc.path)
 			continue
 		}
@@ -276,10 +277,9 @@ func FuzzRewrite(f *testing.F) {
 			return
 		}
 		for name, rs := range routes {
-			rt := rs.set.list()[0]
-			at := urlpath.Parse(raw)
-			found, err := checkedRoutes(newSite(&Site{Routes: rs}), &at)
-			if err != nil || found.terminal() != rt {
+			rt := rs.set.All()[0]
+			found, err := findRoutes(rs, raw)
+			if err != nil || found.Terminal() != rt {
 				continue
 			}
 			got, ok := rewritePrefix(rt, raw)
@@ -301,9 +301,15 @@ func FuzzRewrite(f *testing.F) {
 
 // rewritePrefix applies the route rt to a raw request path, and returns the path that a member
 // receives. It returns false if the proxy rejects the path.
-func rewritePrefix(rt *compiledRoute, raw string) (path []byte, ok bool) {
+func rewritePrefix(rt *router.Route, raw string) (path []byte, ok bool) {
 	r := filter.Request{Head: &h1.Request{MaxForwards: -1}, Path: &urlpath.Path{Raw: raw}}
-	r.Rules = appendRules(nil, matchedRoutes{rt}, nil, 0)
+	r.Rules = router.AppendRules(nil, router.Matches{rt}, nil, 0)
 	err := r.Admit(0)
 	return r.UpstreamPath, err == nil
+}
+
+// findRoutes returns the routes that match a raw path, and an error if the path is ambiguous.
+func findRoutes(rs *Routes, raw string) (router.Matches, error) {
+	table := router.NewTable(router.Config{Routes: rs.set})
+	return table.Find(nil, &router.Request{Path: new(urlpath.Parse(raw))})
 }

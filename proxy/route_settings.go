@@ -8,6 +8,7 @@ import (
 	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/redirect"
+	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/when"
 	"backhand/proxy/route"
 )
@@ -72,7 +73,7 @@ const (
 const RedirectHTTPS = route.RedirectHTTPS
 
 // CheckAnswer validates a Route.Answer value, where 0 means unset.
-func CheckAnswer(status int, redirects bool) error { return checkAnswer(status, redirects) }
+func CheckAnswer(status int, redirects bool) error { return router.CheckAnswer(status, redirects) }
 
 // CheckRedirect validates a Route.Redirect value.
 func CheckRedirect(target string) error {

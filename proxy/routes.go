@@ -5,11 +5,12 @@ import (
 	"sync"
 
 	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/router"
 )
 
 // Routes is an immutable routing table.
 type Routes struct {
-	set *routeSet
+	set *router.Routes
 	all []*balancedRoute // by the index of the route
 }
 
@@ -19,14 +20,14 @@ type Routes struct {
 // patterns, condition, and finally list order. As an exception, a route with an Answer of 400 or
 // more and patterns or a condition precedes longer paths.
 func NewRoutes(list []Route) (*Routes, error) {
-	set, err := compileRoutes(list, newServiceFarm)
+	set, err := router.Compile(list, newServiceFarm)
 	if err != nil {
 		return nil, err
 	}
 	rs := &Routes{set: set}
-	for _, r := range set.list() {
+	for _, r := range set.All() {
 		b := &balancedRoute{Route: &r.Route, label: r.Label()}
-		b.prefix, b.to = r.reversiblePrefixes()
+		b.prefix, b.to = r.ReversiblePrefixes()
 		b.addSides()
 		rs.all = append(rs.all, b)
 	}
@@ -37,7 +38,7 @@ func NewRoutes(list []Route) (*Routes, error) {
 func (rs *Routes) Farms(i int) []string { return rs.set.Farms(i) }
 
 // compiled returns the router's form of the routes, or nil if rs is nil.
-func (rs *Routes) compiled() *routeSet {
+func (rs *Routes) compiled() *router.Routes {
 	if rs == nil {
 		return nil
 	}

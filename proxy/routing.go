@@ -7,13 +7,14 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 )
 
 // routerRequest describes the request to the router of s, which must have its routes.
-func (x *exchange) routerRequest(s *site) routeRequest {
-	req := routeRequest{Host: x.hostName, Path: &x.path, IsHTTPS: x.client.Proto == "https"}
+func (x *exchange) routerRequest(s *site) router.Request {
+	req := router.Request{Host: x.hostName, Path: &x.path, IsHTTPS: x.client.Proto == "https"}
 	if l := x.listener; l != nil {
 		req.Port, req.ToHTTPS = l.Port, l.ToHTTPS
 	}
@@ -25,7 +26,7 @@ func (x *exchange) routerRequest(s *site) routeRequest {
 
 func (x *exchange) conditionRequest() *when.Request {
 	if x.conditionReq == nil {
-		x.conditionReq = &conditionRequest{}
+		x.conditionReq = &router.ConditionRequest{}
 	}
 	a := x.conditionReq
 	a.RequestValues = headers.RequestValues{Section: &x.req.Section, RawQuery: x.query}
@@ -42,11 +43,11 @@ func (x *exchange) findRoute() error {
 	if err != nil {
 		return err
 	}
-	x.routes, x.accessRoutes = found.split()
-	x.outcome.Route = x.routes.servingLabel()
+	x.routes, x.accessRoutes = found.Split()
+	x.outcome.Route = x.routes.ServingLabel()
 	hasRules := x.routes.HasRules() || x.site.rules != nil ||
 		x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS)
-	switch rt := x.routes.terminal(); {
+	switch rt := x.routes.Terminal(); {
 	case rt != nil && rt.Farm != "":
 		x.route, hasRules = x.site.Routes.all[rt.Index()], hasRules || rt.To != ""
 		if own := x.routes.ChainOverride(); own != nil {
@@ -65,7 +66,7 @@ func (x *exchange) findRoute() error {
 	if hasRules {
 		if err := x.applyRules(); err != nil {
 			if rejection, ok := err.(*filter.Rejection); ok {
-				x.outcome.Route = cmp.Or(found.rejectingLabel(rejection.Rule), x.outcome.Route)
+				x.outcome.Route = cmp.Or(found.RejectingLabel(rejection.Rule), x.outcome.Route)
 				return rejection.Err
 			}
 			return err
@@ -78,7 +79,7 @@ func (x *exchange) findRoute() error {
 }
 
 // newArrival describes a request that its own rules have admitted. s must have its routes.
-func newArrival(x *exchange, s *site) arrival {
+func newArrival(x *exchange, s *site) router.Arrival {
 	req, target, query := x.routerRequest(s), x.path, x.query
 	if x.rewrittenPath != nil {
 		target = urlpath.Parse(x.upstreamPath())
@@ -87,18 +88,18 @@ func newArrival(x *exchange, s *site) arrival {
 	if req.Values != nil {
 		req.Values.Query, x.conditionReq.RawQuery = query, query
 	}
-	return s.table.newArrival(&req, x.routes, x.accessRoutes, target, query)
+	return s.table.NewArrival(&req, x.routes, x.accessRoutes, target, query)
 }
 
 // isFallbackClosed reports whether a fallback farm protects the path of a request whose route
 // inherits, or whose path is ambiguous. x may be nil. It uses the current site, because x has
 // dropped its own routes.
 func isFallbackClosed(x *exchange, farm string) bool {
-	if x == nil || x.routes.terminal() == nil {
+	if x == nil || x.routes.Terminal() == nil {
 		return false
 	}
 	s := x.h.site.Load()
-	if s.Routes == nil || !x.routes.terminal().checksDestination() && !x.path.IsAmbiguous() {
+	if s.Routes == nil || !x.routes.Terminal().ChecksDestination() && !x.path.IsAmbiguous() {
 		return false
 	}
 	var passed []*filter.Rule
@@ -107,5 +108,5 @@ func isFallbackClosed(x *exchange, farm string) bool {
 	}
 	req := x.routerRequest(s)
 	isAmbiguous := s.table.IsAmbiguous(&req) // before newArrival replaces the query
-	return !newArrival(x, s).mayFallBack(passed, farm, isAmbiguous)
+	return !newArrival(x, s).MayFallBack(passed, farm, isAmbiguous)
 }

@@ -24,7 +24,12 @@ type Bypass struct {
 // Bypasses returns the ways around the rules of the site's routes, except for those that a route
 // with [InheritNothing] declares intended. It returns at most ten for a route, and only one for
 // settings that do not restrict access.
-func (s *Site) Bypasses() []Bypass { return s.newTable(true).Bypasses() }
+func (s *Site) Bypasses() (all []Bypass) {
+	for _, b := range s.newTable(true).Bypasses() {
+		all = append(all, Bypass(b))
+	}
+	return all
+}
 
 // AccessDigests returns a digest of the access rules for each farm that clients can reach through
 // the site. The digest is 0 for a farm without rules. Agents compare digests to find a host that

@@ -3,7 +3,7 @@
 // A filter is the compiled form of one setting of one route. It is immutable, serves concurrent
 // requests, and sees each only as a [Request]. It implements the phases that it needs, which run in
 // this order: [Admitter], [Dispatcher], [RequestEditor], [PageFinder] and [ResponseEditor]. The
-// subpackages hold the filters, and the table in proxy/rule_kinds.go orders them within a phase.
+// subpackages hold the filters, and the router's table ruleKinds orders them within a phase.
 package filter
 
 import (

@@ -6,8 +6,8 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Farm is a farm with the chain that chooses its member. The row in proxy/rule_kinds.go gets one
-// from newServiceFarm.
+// Farm is a farm with the chain that chooses its member. A row in router/rule_kinds.go gets one
+// from ruleInput.newFarm.
 type Farm interface{ FarmName() string }
 
 // Subrequest is a GET that a filter sends to a farm. It is balanced and retried like a client's

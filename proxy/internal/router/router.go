@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -11,11 +11,12 @@ import (
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
-// routeSet is an immutable list of compiled routes with its indexes.
-type routeSet struct {
-	all           []*compiledRoute
+// Routes is an immutable list of compiled routes with its indexes.
+type Routes struct {
+	all           []*Route
 	networks      []netset.Lists // by route index; see takeNetworks
 	byPort        map[uint16]*hostRoutes
 	anyPort       hostRoutes
@@ -31,15 +32,15 @@ type hostRoutes struct {
 	anyHost  pathIndex
 }
 
-// compileRoutes compiles the routes, or returns all their errors. newFarm creates the farms to
+// Compile compiles the routes, or returns all their errors. newFarm creates the farms to
 // which rules send subrequests.
-func compileRoutes(list []Route, newFarm farmFactory) (*routeSet, error) {
-	rs := &routeSet{byPort: map[uint16]*hostRoutes{}}
+func Compile(list []route.Route, newFarm FarmFactory) (*Routes, error) {
+	rs := &Routes{byPort: map[uint16]*hostRoutes{}}
 	seen := map[string]bool{}
 	sets := netset.Cache{}
 	var errs []error
 	for i, r := range list {
-		rt := &compiledRoute{Route: r, label: r.Label(), index: i}
+		rt := &Route{Route: r, label: r.Label(), index: i}
 		rt.allowed, rt.denied = sets.Get(r.Allow), sets.Get(r.Deny)
 		errs = append(errs, rt.compile(newFarm)...)
 		rs.networks = append(rs.networks, rt.takeNetworks())
@@ -69,8 +70,8 @@ func compileRoutes(list []Route, newFarm farmFactory) (*routeSet, error) {
 	return rs, nil
 }
 
-// list returns the routes in their configured order. rs may be nil.
-func (rs *routeSet) list() []*compiledRoute {
+// All returns the routes in their configured order. rs may be nil.
+func (rs *Routes) All() []*Route {
 	if rs == nil {
 		return nil
 	}
@@ -78,15 +79,15 @@ func (rs *routeSet) list() []*compiledRoute {
 }
 
 // Networks returns the allow and deny lists by route index.
-func (rs *routeSet) Networks() []netset.Lists { return rs.networks }
+func (rs *Routes) Networks() []netset.Lists { return rs.networks }
 
 // HasConditions reports whether requests need their Values. rs may be nil.
-func (rs *routeSet) HasConditions() bool { return rs != nil && rs.hasConditions }
+func (rs *Routes) HasConditions() bool { return rs != nil && rs.hasConditions }
 
 // NamesPort reports whether some route has the port in Listen. rs may be nil.
-func (rs *routeSet) NamesPort(port uint16) bool { return rs != nil && rs.byPort[port] != nil }
+func (rs *Routes) NamesPort(port uint16) bool { return rs != nil && rs.byPort[port] != nil }
 
-func (hs *hostRoutes) add(r *compiledRoute) {
+func (hs *hostRoutes) add(r *Route) {
 	if hs.exact == nil {
 		hs.exact, hs.wildcard = map[string]*pathIndex{}, map[string]*pathIndex{}
 	}
@@ -104,7 +105,7 @@ func (hs *hostRoutes) add(r *compiledRoute) {
 	}
 }
 
-func compareSpecificity(a, b *compiledRoute) int {
+func compareSpecificity(a, b *Route) int {
 	switch {
 	case a.isDenyRule == b.isDenyRule:
 		return compareNarrowness(b, a)
@@ -115,7 +116,7 @@ func compareSpecificity(a, b *compiledRoute) int {
 }
 
 // compareNarrowness is positive if a covers fewer paths than b, and negative if it covers more.
-func compareNarrowness(a, b *compiledRoute) int {
+func compareNarrowness(a, b *Route) int {
 	return cmp.Or(len(a.prefix)-len(b.prefix), min(1, len(a.Files))-min(1, len(b.Files)),
 		min(1, len(a.When))-min(1, len(b.When)))
 }
@@ -124,9 +125,9 @@ func compareNarrowness(a, b *compiledRoute) int {
 type routeSearch struct {
 	port uint16 // of the listener
 	host string
-	req  *when.Request             // matches sets its Path; nil if no route has a condition
-	skip func(*compiledRoute) bool // reports whether to ignore a route; may be nil
-	farm string                    // unless it is "", routes that lead to other farms are ignored
+	req  *when.Request     // matches sets its Path; nil if no route has a condition
+	skip func(*Route) bool // reports whether to ignore a route; may be nil
+	farm string            // unless it is "", routes that lead to other farms are ignored
 
 	path         string // one interpretation of the request's path
 	pathNoParams string // the same without path parameters
@@ -137,7 +138,7 @@ type routeSearch struct {
 }
 
 // find returns the routes for one interpretation of the path, reusing the memory of ls.
-func (rs *routeSet) find(ls matchedRoutes, s routeSearch, reading string, w urlpath.Quirks) matchedRoutes {
+func (rs *Routes) find(ls Matches, s routeSearch, reading string, w urlpath.Quirks) Matches {
 	ls = ls[:0]
 	if rs == nil {
 		return ls
@@ -149,7 +150,7 @@ func (rs *routeSet) find(ls matchedRoutes, s routeSearch, reading string, w urlp
 	return rs.anyPort.find(ls, &s)
 }
 
-func (hs *hostRoutes) find(ls matchedRoutes, s *routeSearch) matchedRoutes {
+func (hs *hostRoutes) find(ls Matches, s *routeSearch) Matches {
 	ls = s.appendMatches(ls, hs.exact[s.host])
 	for domain := s.host; len(hs.wildcard) > 0 && domain != ""; {
 		_, domain, _ = strings.Cut(domain, ".")
@@ -160,17 +161,17 @@ func (hs *hostRoutes) find(ls matchedRoutes, s *routeSearch) matchedRoutes {
 
 // appendMatches appends the matching routes in ix, up to a terminal one that does not inherit.
 // Inheritance passes through routes that respond themselves. ix may be nil.
-func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRoutes {
+func (s *routeSearch) appendMatches(ls Matches, ix *pathIndex) Matches {
 	if s.done || ix == nil {
 		return ls
 	}
-	ix.visit(s.pathNoParams, func(r *compiledRoute) bool {
+	ix.visit(s.pathNoParams, func(r *Route) bool {
 		if !s.selects(r) || slices.Contains(ls, r) || r.isDenyRule && s.hasException(r, ix) {
 			return true
 		}
 		ls = append(ls, r)
 		if r.isTerminal {
-			s.inheriting = r.Inherit == InheritAccess || s.inheriting && r.Farm == ""
+			s.inheriting = r.Inherit == route.InheritAccess || s.inheriting && r.Farm == ""
 			s.done = !s.inheriting
 		}
 		return !s.done
@@ -179,15 +180,15 @@ func (s *routeSearch) appendMatches(ls matchedRoutes, ix *pathIndex) matchedRout
 }
 
 // selects reports whether r matches and is not skipped.
-func (s *routeSearch) selects(r *compiledRoute) bool {
+func (s *routeSearch) selects(r *Route) bool {
 	return r.matches(s) && (s.skip == nil || !s.skip(r)) && (s.farm == "" || r.Farm == "" || r.hasFarm(s.farm))
 }
 
 // hasException reports whether an earlier conditional route for the same path overrides a deny
 // rule.
-func (s *routeSearch) hasException(denyRule *compiledRoute, ix *pathIndex) bool {
-	var r *compiledRoute
-	ix.visit(s.pathNoParams, func(o *compiledRoute) bool {
+func (s *routeSearch) hasException(denyRule *Route, ix *pathIndex) bool {
+	var r *Route
+	ix.visit(s.pathNoParams, func(o *Route) bool {
 		if o.isTerminal && !o.isDenyRule && s.selects(o) {
 			r = o
 		}
@@ -199,7 +200,7 @@ func (s *routeSearch) hasException(denyRule *compiledRoute, ix *pathIndex) bool 
 
 // overridesDenyRule reports whether r is a conditional route that precedes a refusal of the same
 // path.
-func overridesDenyRule(r, denyRule *compiledRoute) bool {
+func overridesDenyRule(r, denyRule *Route) bool {
 	return denyRule.isDenyRule && r.When != "" && r.prefix == denyRule.prefix && r.index < denyRule.index &&
-		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != InheritAccess
+		(len(r.Files) > 0 || len(denyRule.Files) == 0) && r.Inherit != route.InheritAccess
 }

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"strings"
@@ -7,14 +7,15 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
-// tableConfig holds the settings of a site that determine where a request goes.
-type tableConfig struct {
-	Routes     *routeSet // nil: none
-	HasOrigin  bool      // a local origin serves the requests without a terminal route
-	OriginFarm string    // the farm of that origin
-	StatusPath string    // normalized; "": no status page
+// Config holds the settings of a site that determine where a request goes.
+type Config struct {
+	Routes     *Routes // nil: none
+	HasOrigin  bool    // a local origin serves the requests without a terminal route
+	OriginFarm string  // the farm of that origin
+	StatusPath string  // normalized; "": no status page
 
 	// Only the analyses use these.
 	Listeners     []Listener
@@ -22,26 +23,32 @@ type tableConfig struct {
 	TrustsProxies bool                // a proxy can declare a request to be https
 }
 
-// routingTable routes the requests of a site, and analyzes its routes.
-type routingTable struct {
-	tableConfig
-	originRoute *compiledRoute // stands for the local origin; may be nil
+// Listener holds the settings of a [backhand/proxy.Listener] that affect routing.
+type Listener struct {
+	Port                               uint16
+	TLS, BehindTLS, NoClients, ToHTTPS bool
 }
 
-// newTable returns the table for c. It retains the contents of c, which must not change.
-func newTable(c tableConfig) *routingTable {
-	t := &routingTable{tableConfig: c}
+// Table routes the requests of a site, and analyzes its routes.
+type Table struct {
+	Config
+	originRoute *Route // stands for the local origin; may be nil
+}
+
+// NewTable returns the table for c. It retains the contents of c, which must not change.
+func NewTable(c Config) *Table {
+	t := &Table{Config: c}
 	if c.HasOrigin {
-		t.originRoute = &compiledRoute{
-			Route: Route{Farm: c.OriginFarm}, farms: []string{c.OriginFarm}, index: -1,
+		t.originRoute = &Route{
+			Route: route.Route{Farm: c.OriginFarm}, farms: []string{c.OriginFarm}, index: -1,
 			hostNames: []string{""}, isTerminal: true, rules: make([]*filter.Rule, len(ruleKinds)),
 		}
 	}
 	return t
 }
 
-// routeRequest holds the parts of a client's request that select its routes.
-type routeRequest struct {
+// Request holds the parts of a client's request that select its routes.
+type Request struct {
 	Host string // normalized
 	Path *urlpath.Path
 	// Values is the input of conditions, and may be nil if there are none. A lookup sets its Path.
@@ -51,13 +58,13 @@ type routeRequest struct {
 	ToHTTPS bool // the listener redirects http to https
 }
 
-func (req *routeRequest) newSearch() routeSearch {
+func (req *Request) newSearch() routeSearch {
 	return routeSearch{port: req.Port, host: req.Host, req: req.Values}
 }
 
 // Find returns the routes of a request, reusing the memory of buf. It returns an error if a member
 // could interpret the path in a way that has another destination or other access rules.
-func (t *routingTable) Find(buf matchedRoutes, req *routeRequest) (matchedRoutes, error) {
+func (t *Table) Find(buf Matches, req *Request) (Matches, error) {
 	s := req.newSearch()
 	found := t.Routes.find(buf, s, req.Path.Normalized, 0)
 	if !t.Routes.matchesOtherRoutes(found, s, req.Path) {
@@ -67,15 +74,15 @@ func (t *routingTable) Find(buf matchedRoutes, req *routeRequest) (matchedRoutes
 }
 
 // IsAmbiguous reports whether the interpretations of the request's path match different routes.
-func (t *routingTable) IsAmbiguous(req *routeRequest) bool {
+func (t *Table) IsAmbiguous(req *Request) bool {
 	s := req.newSearch()
 	return t.Routes.matchesOtherRoutes(t.Routes.find(nil, s, req.Path.Normalized, 0), s, req.Path)
 }
 
-// matchStatusPath reports whether path belongs to the status page. As with routes, all its
+// MatchStatusPath reports whether path belongs to the status page. As with routes, all its
 // interpretations must agree. The path without the trailing slash matches too, so that access is
 // checked before the redirect.
-func (t *routingTable) matchStatusPath(path *urlpath.Path) (bool, error) {
+func (t *Table) MatchStatusPath(path *urlpath.Path) (bool, error) {
 	matches := t.isStatusPath(path.Normalized)
 	if other := path.FindAmbiguity(func(reading string, _ urlpath.Quirks) bool { return t.isStatusPath(reading) != matches }); other != 0 {
 		return false,
@@ -86,7 +93,7 @@ func (t *routingTable) matchStatusPath(path *urlpath.Path) (bool, error) {
 }
 
 // isStatusPath reports whether path is under the status path, or equals it without the final slash.
-func (t *routingTable) isStatusPath(path string) bool {
+func (t *Table) isStatusPath(path string) bool {
 	if t.StatusPath == "" {
 		return false
 	}

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -11,7 +11,18 @@ import (
 	"backhand/proxy/internal/filter/redirect"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
+
+// Bypass is converted to [backhand/proxy.Bypass], which documents the fields.
+type Bypass struct {
+	Route                  int
+	Settings               []string
+	By                     int
+	Elsewhere, Inheritable bool
+	Example, Destination   string
+	Unproven               bool
+}
 
 const (
 	maxBypasses       = 10
@@ -26,9 +37,9 @@ const (
 // For each rule and each route that could take its requests, a solver proposes a request that
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
-func (t *routingTable) Bypasses() (all []Bypass) {
+func (t *Table) Bypasses() (all []Bypass) {
 	a := newAccessAudit(t)
-	for _, p := range t.Routes.list() {
+	for _, p := range t.Routes.All() {
 		kinds := auditKindsOf(p)
 		if len(kinds) == 0 {
 			continue
@@ -60,7 +71,7 @@ func (k auditKind) combinesBy(c combination) bool {
 
 // isSet reports whether r has a rule of the kind. Other rules count only without a farm. A response
 // for all remaining requests does not count: other routes are meant to precede it.
-func (k auditKind) isSet(r *compiledRoute) bool {
+func (k auditKind) isSet(r *Route) bool {
 	if k != otherRules {
 		return r.rules[k] != nil
 	}
@@ -68,7 +79,7 @@ func (k auditKind) isSet(r *compiledRoute) bool {
 }
 
 // settingsOf returns the sorted names of the settings of the kind that a route has.
-func (k auditKind) settingsOf(r *compiledRoute) (names []string) {
+func (k auditKind) settingsOf(r *Route) (names []string) {
 	for i, rule := range r.rules {
 		if rule != nil && (auditKind(i) == k || k == otherRules && !rule.Access) {
 			names = append(names, rule.Setting)
@@ -79,7 +90,7 @@ func (k auditKind) settingsOf(r *compiledRoute) (names []string) {
 }
 
 // auditKindsOf returns the kinds of r's rules. Beside a refusal, all others are irrelevant.
-func auditKindsOf(r *compiledRoute) (kinds []auditKind) {
+func auditKindsOf(r *Route) (kinds []auditKind) {
 	for i, rule := range r.rules {
 		if k := auditKind(i); rule != nil && k.combinesBy(inheritedRoutes) {
 			return []auditKind{k}
@@ -94,7 +105,7 @@ func auditKindsOf(r *compiledRoute) (kinds []auditKind) {
 }
 
 // replacesRoute reports whether r replaces p, a route without a farm, for some hosts or ports.
-func replacesRoute(r, p *compiledRoute) bool {
+func replacesRoute(r, p *Route) bool {
 	return samePaths(r, p) && (admitsKnownClients(r) || r.Farm == "" && r.isTerminal == p.isTerminal)
 }
 
@@ -103,14 +114,14 @@ func isForKnownClients(rule *filter.Rule) bool {
 	return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
 }
 
-func admitsKnownClients(r *compiledRoute) bool {
+func admitsKnownClients(r *Route) bool {
 	return slices.ContainsFunc(r.rules, isForKnownClients)
 }
 
 // stillApplies reports whether requests matching r still get p's rule or a deliberate replacement.
-func (k auditKind) stillApplies(r, p *compiledRoute) bool {
+func (k auditKind) stillApplies(r, p *Route) bool {
 	switch {
-	case r == p || r.Inherit == InheritNothing:
+	case r == p || r.Inherit == route.InheritNothing:
 		return true
 	case k == otherRules || k.combinesBy(inheritedRoutes):
 		return replacesRoute(r, p)
@@ -119,29 +130,29 @@ func (k auditKind) stillApplies(r, p *compiledRoute) bool {
 }
 
 // hasSameRule reports whether two routes with an access rule of the kind admit the same requests.
-func (k auditKind) hasSameRule(r, p *compiledRoute) bool {
+func (k auditKind) hasSameRule(r, p *Route) bool {
 	return r.rules[k].Filter.(filter.Guard).Identity() == p.rules[k].Filter.(filter.Guard).Identity()
 }
 
 // accessAudit is the state of one call of Bypasses.
 type accessAudit struct {
-	table          *routingTable
+	table          *Table
 	listeners      []Listener // those without ToHTTPS first
 	solver         when.Solver
 	notStatusPage  *when.Condition
-	conditions     map[*compiledRoute]*when.Condition // see matchCondition
-	pathConditions map[*compiledRoute]*when.Condition
+	conditions     map[*Route]*when.Condition // see matchCondition
+	pathConditions map[*Route]*when.Condition
 	found          []Bypass // for the current route
 
-	entrances   entranceIndex                       // empty if no route rewrites and no farm has a fallback
-	samples     map[[2]*compiledRoute]*when.Request // see sampleRequest
-	keptMatches map[[2]*compiledRoute]bool          // see keepsMatch
+	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
+	samples     map[[2]*Route]*when.Request // see sampleRequest
+	keptMatches map[[2]*Route]bool          // see keepsMatch
 }
 
-func newAccessAudit(t *routingTable) *accessAudit {
+func newAccessAudit(t *Table) *accessAudit {
 	a := &accessAudit{
-		table: t, conditions: map[*compiledRoute]*when.Condition{}, pathConditions: map[*compiledRoute]*when.Condition{},
-		samples: map[[2]*compiledRoute]*when.Request{}, keptMatches: map[[2]*compiledRoute]bool{}, notStatusPage: when.All(),
+		table: t, conditions: map[*Route]*when.Condition{}, pathConditions: map[*Route]*when.Condition{},
+		samples: map[[2]*Route]*when.Request{}, keptMatches: map[[2]*Route]bool{}, notStatusPage: when.All(),
 	}
 	if t.StatusPath != "" {
 		a.notStatusPage = when.Not(prefixCondition(t.StatusPath))
@@ -161,7 +172,7 @@ func newAccessAudit(t *routingTable) *accessAudit {
 // protected.
 type bypassQuery struct {
 	kind                auditKind
-	protected, servedBy *compiledRoute // servedBy is nil for the local origin
+	protected, servedBy *Route // servedBy is nil for the local origin
 	listener            Listener
 	host                string // a host name, a wildcard or "" for any host
 	condition           *when.Condition
@@ -169,10 +180,10 @@ type bypassQuery struct {
 }
 
 // checkShadowing looks for requests of p that match o first and so lose a rule.
-func (a *accessAudit) checkShadowing(p, o *compiledRoute, kinds []auditKind) {
+func (a *accessAudit) checkShadowing(p, o *Route, kinds []auditKind) {
 	for _, k := range kinds {
 		replaces := k.combinesBy(routesInEffect) && k.isSet(o) && compareNarrowness(o, p) > 0
-		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable() && o.Inherit == InheritAccess {
+		if o.Farm == "" && !replaces || k.stillApplies(o, p) || k.inheritable() && o.Inherit == route.InheritAccess {
 			continue
 		}
 		for _, l := range a.listenersOf(p, o) {
@@ -192,7 +203,7 @@ func (a *accessAudit) checkShadowing(p, o *compiledRoute, kinds []auditKind) {
 
 // checkOtherHostsAndPorts looks for requests that differ from those of p only in host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
-func (a *accessAudit) checkOtherHostsAndPorts(p *compiledRoute, kinds []auditKind) {
+func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 	if len(p.Host)+len(p.Listen) == 0 {
 		return
 	}
@@ -205,11 +216,11 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *compiledRoute, kinds []auditKin
 	}
 	slices.Sort(farms)
 	overlapping := a.table.Routes.scopes().overlapping(p)
-	servesAll := func(o *compiledRoute) bool { return o.Farm != "" && routeCovers(o, p) }
+	servesAll := func(o *Route) bool { return o.Farm != "" && routeCovers(o, p) }
 	if fallback != nil && !slices.Contains(farms, fallback.Farm) && (p.Farm != "" || slices.ContainsFunc(overlapping, servesAll)) {
 		fallback = nil // the rule protects other farms
 	}
-	others := slices.DeleteFunc(overlapping, func(o *compiledRoute) bool {
+	others := slices.DeleteFunc(overlapping, func(o *Route) bool {
 		return !slices.ContainsFunc(o.farms, func(farm string) bool {
 			_, found := slices.BinarySearch(farms, farm)
 			return found
@@ -247,13 +258,13 @@ func (a *accessAudit) mayBeHTTPS(l Listener) bool {
 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
-func (a *accessAudit) listenersOf(routes ...*compiledRoute) []Listener {
+func (a *accessAudit) listenersOf(routes ...*Route) []Listener {
 	all := slices.Clone(a.listeners)
 	if len(all) == 0 {
 		all = []Listener{{Port: 80}}
 	}
 	return slices.DeleteFunc(all, func(l Listener) bool {
-		return l.NoClients || slices.ContainsFunc(routes, func(r *compiledRoute) bool { return !r.listensOn(l.Port) })
+		return l.NoClients || slices.ContainsFunc(routes, func(r *Route) bool { return !r.listensOn(l.Port) })
 	})
 }
 
@@ -293,7 +304,7 @@ func (a *accessAudit) record(b Bypass) {
 }
 
 // route returns the routes that match a request.
-func (a *accessAudit) route(req *when.Request, l Listener) matchedRoutes {
+func (a *accessAudit) route(req *when.Request, l Listener) Matches {
 	return a.table.Routes.find(nil, routeSearch{port: l.Port, host: req.Host, req: new(*req)}, req.Path, 0)
 }
 
@@ -326,8 +337,8 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict wh
 			return nil, when.Impossible
 		}
 		// A rewrite leads this request back to the rule. Look for one that it leads elsewhere.
-		routing, _ := ls.split()
-		d, _ := routing.terminal().destinationOf(req.Host, req.Path, "")
+		routing, _ := ls.Split()
+		d, _ := routing.Terminal().destinationOf(req.Host, req.Path, "")
 		alias := aliasBetween(req.Path, d.path)
 		goals, hasAlias = append(goals, beginsWith(alias.From), when.Not(alias.Condition(a.pathCondition(pr.protected)))), true
 	}
@@ -342,16 +353,16 @@ func needsTLS(rule *filter.Rule, req *when.Request, l Listener) bool {
 
 // avoidPlainHTTP returns nil if a request can pass its routes with its scheme and listener, and
 // otherwise a condition that excludes the cause. Such a request reaches no member.
-func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRoutes) *when.Condition {
-	routing, access := ls.split()
+func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls Matches) *when.Condition {
+	routing, access := ls.Split()
 	cause := when.All()
 	if !l.ToHTTPS || req.Scheme != "http" || ls.NamesPort() {
-		rules := appendRules(nil, routing, access, len(routing))
+		rules := AppendRules(nil, routing, access, len(routing))
 		i := slices.IndexFunc(rules, func(rule *filter.Rule) bool { return needsTLS(rule, req, l) })
 		if i < 0 {
 			return nil
 		}
-		cause = a.matchCondition(ls.first(func(r *compiledRoute) bool { return slices.Contains(r.rules, rules[i]) }))
+		cause = a.matchCondition(ls.first(func(r *Route) bool { return slices.Contains(r.rules, rules[i]) }))
 	}
 	if req.Scheme == "http" && a.mayBeHTTPS(l) {
 		return when.Any(overHTTPS, when.Not(cause))
@@ -361,12 +372,12 @@ func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls matchedRo
 
 // blockedBy returns the condition that an obstacle prevents the bypass. A redirect or response does
 // so only if no inheriting route serves the request first.
-func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host string) *when.Condition {
+func (a *accessAudit) blockedBy(obstacle *Route, pr bypassQuery, host string) *when.Condition {
 	all := []*when.Condition{a.matchCondition(obstacle)}
 	if pr.servedBy != nil && pr.servedBy.isTerminal && isExceptionTo(pr.servedBy, obstacle, host) {
 		// The exception has failed because another route of the same list matches before it.
 		var earlier []*when.Condition
-		for _, r := range a.table.Routes.list() {
+		for _, r := range a.table.Routes.All() {
 			if r.isTerminal && !r.isDenyRule && r.listensOn(pr.listener.Port) &&
 				hostRank(r, host) == hostRank(obstacle, host) && routePrecedes(r, pr.servedBy, host) {
 				earlier = append(earlier, a.matchCondition(r))
@@ -381,7 +392,7 @@ func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host st
 		return all[0] // an inheriting route would get the rule from it
 	}
 	for _, r := range a.table.Routes.scopes().overlapping(obstacle) {
-		if r.Farm == "" || r.Inherit != InheritAccess || !r.listensOn(pr.listener.Port) {
+		if r.Farm == "" || r.Inherit != route.InheritAccess || !r.listensOn(pr.listener.Port) {
 			continue
 		}
 		for _, host := range commonHosts(r, obstacle) {
@@ -394,12 +405,12 @@ func (a *accessAudit) blockedBy(obstacle *compiledRoute, pr bypassQuery, host st
 }
 
 // findObstacle returns the first of a request's routes that prevents the bypass, or nil.
-func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *compiledRoute {
+func (a *accessAudit) findObstacle(pr bypassQuery, ls Matches) *Route {
 	served, reached := false, false
 	for _, r := range ls {
-		inherits := r.Inherit == InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
+		inherits := r.Inherit == route.InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
 		switch {
-		case pr.otherHostOrPort && r.Redirect == RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
+		case pr.otherHostOrPort && r.Redirect == route.RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
 			return r
 		case r.isTerminal && r.Farm == "" && (!served || deniesAccess(r)):
 			return r
@@ -414,7 +425,7 @@ func (a *accessAudit) findObstacle(pr bypassQuery, ls matchedRoutes) *compiledRo
 	}
 	// The rule survives its replacement if an inheriting route has replaced that in turn.
 	if slices.Contains(slices.Collect(ls.inEffect(pr.kind.isSet)), pr.protected) {
-		inheritor := ls.first(func(r *compiledRoute) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
+		inheritor := ls.first(func(r *Route) bool { return pr.kind.isSet(r) && r.keepsUnrelatedRules() })
 		return cmp.Or(inheritor, pr.protected)
 	}
 	return nil
@@ -458,7 +469,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 }
 
 // samplePaths returns readable paths that may match two routes.
-func samplePaths(a, b *compiledRoute) []string {
+func samplePaths(a, b *Route) []string {
 	prefix := max(a.prefix, b.prefix) // one begins with the other
 	paths := []string{cmp.Or(prefix, "/"), prefix + "/x"}
 	for _, f := range slices.Concat(a.files, b.files) {
@@ -468,7 +479,7 @@ func samplePaths(a, b *compiledRoute) []string {
 }
 
 // clientOutside returns the condition that a short allow list of p does not admit the client.
-func clientOutside(k auditKind, p *compiledRoute) *when.Condition {
+func clientOutside(k auditKind, p *Route) *when.Condition {
 	if k.inheritable() && ruleKinds[k].setting == "allow" && len(p.Allow) > 0 && len(p.Allow) <= maxSolvedNetworks {
 		return when.Not(when.ClientIn(p.Allow))
 	}
@@ -476,14 +487,14 @@ func clientOutside(k auditKind, p *compiledRoute) *when.Condition {
 }
 
 // matchCondition returns the condition that a request matches the route, apart from its port.
-func (a *accessAudit) matchCondition(r *compiledRoute) *when.Condition {
+func (a *accessAudit) matchCondition(r *Route) *when.Condition {
 	if a.conditions[r] == nil {
 		a.conditions[r] = when.All(hostsCondition(r), a.pathCondition(r))
 	}
 	return a.conditions[r]
 }
 
-func (a *accessAudit) pathCondition(r *compiledRoute) *when.Condition {
+func (a *accessAudit) pathCondition(r *Route) *when.Condition {
 	if a.pathConditions[r] == nil {
 		a.pathConditions[r] = pathCondition(r)
 	}

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/route"
 )
 
 // Several URLs can lead to one destination. This file maps URLs to destinations and back,
@@ -24,13 +25,13 @@ type destination struct {
 }
 
 // rewrites reports whether members can receive another path than the client has sent.
-func (r *compiledRoute) rewrites() bool {
+func (r *Route) rewrites() bool {
 	return r.To != "" && (r.template != nil || r.targetDir != r.prefix)
 }
 
 // destinationOf returns the destination of a normalized path that r serves. ok is false if the
 // rewrite rejects the request. For a split, the result names the first farm.
-func (r *compiledRoute) destinationOf(host, path, query string) (_ destination, ok bool) {
+func (r *Route) destinationOf(host, path, query string) (_ destination, ok bool) {
 	switch {
 	case !r.rewrites():
 	case r.template == nil:
@@ -46,7 +47,7 @@ func (r *compiledRoute) destinationOf(host, path, query string) (_ destination, 
 
 // pathsTo returns the paths that r would send to d.path if it served them. hasArguments reports
 // whether d.query includes the arguments that r adds.
-func (r *compiledRoute) pathsTo(host string, d destination) (paths []string, hasArguments bool) {
+func (r *Route) pathsTo(host string, d destination) (paths []string, hasArguments bool) {
 	switch {
 	case !r.rewrites():
 		return []string{d.path}, true
@@ -73,7 +74,7 @@ type inverseTemplate struct {
 
 // invertTemplate returns the inverse of r.template. If the pattern discards a part of the path, as
 // ^/v\d+/(.*) does, the samples include the values that the paths of other routes give that part.
-func (r *compiledRoute) invertTemplate(guardedPrefixes []string) inverseTemplate {
+func (r *Route) invertTemplate(guardedPrefixes []string) inverseTemplate {
 	inv := inverseTemplate{Inverse: r.template.Inverse()}
 	inv.samples = inv.Samples(r.prefix)
 	general := slices.Clone(inv.samples)
@@ -95,7 +96,7 @@ func (r *compiledRoute) invertTemplate(guardedPrefixes []string) inverseTemplate
 
 // targetScope returns the directory or file on the members that contains the destinations of all
 // requests that r matches and via serves. exact is false if r's paths lead to only a part of it.
-func targetScope(r, via *compiledRoute) (scope string, exact bool) {
+func targetScope(r, via *Route) (scope string, exact bool) {
 	switch isNarrower := len(r.prefix) > len(via.prefix); {
 	case !via.rewrites():
 		return max(r.prefix, via.prefix), true // one begins with the other
@@ -108,7 +109,7 @@ func targetScope(r, via *compiledRoute) (scope string, exact bool) {
 }
 
 // prepareDestinations sets up the lookups of this file.
-func (rs *routeSet) prepareDestinations() {
+func (rs *Routes) prepareDestinations() {
 	rs.destinations = sync.OnceValue(rs.indexDestinations)
 	for _, r := range rs.all {
 		if r.template != nil && r.To != "" {
@@ -121,15 +122,15 @@ func (rs *routeSet) prepareDestinations() {
 			r.inverse = sync.OnceValue(func() inverseTemplate { return r.invertTemplate(prefixes) })
 		}
 	}
-	if slices.ContainsFunc(rs.all, (*compiledRoute).checksDestination) {
+	if slices.ContainsFunc(rs.all, (*Route).ChecksDestination) {
 		rs.destinations() // so that no request waits for it
 	}
 }
 
 // servingRoutes returns the routes with a farm whose requests can meet the access rules of g, or
 // that would serve the requests that g refuses.
-func (rs *routeSet) servingRoutes(g *compiledRoute) []*compiledRoute {
-	found := slices.DeleteFunc(rs.scopes().overlapping(g), func(r *compiledRoute) bool {
+func (rs *Routes) servingRoutes(g *Route) []*Route {
+	found := slices.DeleteFunc(rs.scopes().overlapping(g), func(r *Route) bool {
 		return r.Farm == "" || !routesOverlap(g, r) || hostsWithRulesOf(g, r) == nil
 	})
 	if g.Farm != "" {
@@ -139,19 +140,19 @@ func (rs *routeSet) servingRoutes(g *compiledRoute) []*compiledRoute {
 }
 
 // hostsWithRulesOf returns the hosts for which the order of g and r lets g guard r's requests.
-func hostsWithRulesOf(g, r *compiledRoute) (hosts []string) {
+func hostsWithRulesOf(g, r *Route) (hosts []string) {
 	for _, host := range commonHosts(g, r) {
 		isPassed := !g.isTerminal || refusesPath(g)
-		if isFirst := routePrecedes(g, r, host); g == r || isFirst && isPassed || !isFirst && r.Inherit == InheritAccess {
+		if isFirst := routePrecedes(g, r, host); g == r || isFirst && isPassed || !isFirst && r.Inherit == route.InheritAccess {
 			hosts = append(hosts, host)
 		}
 	}
 	return hosts
 }
 
-// reversiblePrefixes returns the route's path and the path that replaces it for members, without
+// ReversiblePrefixes returns the route's path and the path that replaces it for members, without
 // trailing slashes. Both are "" for a rewrite with captures, which responses cannot reverse.
-func (r *compiledRoute) reversiblePrefixes() (public, target string) {
+func (r *Route) ReversiblePrefixes() (public, target string) {
 	if r.template != nil {
 		return "", ""
 	}

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/route"
 )
 
 // A request follows the routes of its normalized path, but a member may interpret the path in
@@ -24,16 +25,16 @@ const (
 )
 
 // matchesOtherRoutes reports whether an interpretation of path may match other routes than found.
-func (rs *routeSet) matchesOtherRoutes(found matchedRoutes, s routeSearch, path *urlpath.Path) bool {
+func (rs *Routes) matchesOtherRoutes(found Matches, s routeSearch, path *urlpath.Path) bool {
 	return path.FindAmbiguity(func(other string, w urlpath.Quirks) bool {
-		var buf [4]*compiledRoute
+		var buf [4]*Route
 		return !slices.Equal(rs.find(buf[:], s, other, w), found)
 	}) != 0
 }
 
 // ambiguityCheck compares the interpretations of one request's path.
 type ambiguityCheck struct {
-	table             *routingTable
+	table             *Table
 	search            routeSearch
 	path              *urlpath.Path
 	isHTTPS           bool
@@ -42,8 +43,8 @@ type ambiguityCheck struct {
 
 // interpretation is the fate of a request with a normalized path.
 type interpretation struct {
-	routing matchedRoutes
-	via     *compiledRoute // the terminal route, the route of the local origin, or nil
+	routing Matches
+	via     *Route         // the terminal route, the route of the local origin, or nil
 	rules   []*filter.Rule // the access rules, with those of the destination
 	target  destination    // its farm is "" if no member receives the request
 	isValid bool           // the rewrite and the search for rules have succeeded
@@ -55,7 +56,7 @@ func (i interpretation) hasFarmsOf(other interpretation) bool {
 }
 
 // run returns an error unless the request may follow found, the routes of its normalized path.
-func (c ambiguityCheck) run(found matchedRoutes) error {
+func (c ambiguityCheck) run(found Matches) error {
 	own, reason := c.interpret(found, c.path.Normalized, urlpath.Parse), tooManyInterpretations
 	w := c.path.FindAmbiguity(func(path string, w urlpath.Quirks) bool {
 		routes := c.table.Routes.find(nil, c.search, path, w)
@@ -77,10 +78,10 @@ func (c ambiguityCheck) run(found matchedRoutes) error {
 // literalPath returns a path that has been interpreted already.
 func literalPath(path string) urlpath.Path { return urlpath.Path{Raw: path, Normalized: path} }
 
-func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(string) urlpath.Path) interpretation {
-	routing, access := routes.split()
-	i := interpretation{routing: routing, via: routing.terminal(), isValid: true}
-	i.rules = appendRules(nil, nil, access, len(routing))
+func (c ambiguityCheck) interpret(routes Matches, path string, parse func(string) urlpath.Path) interpretation {
+	routing, access := routes.Split()
+	i := interpretation{routing: routing, via: routing.Terminal(), isValid: true}
+	i.rules = AppendRules(nil, nil, access, len(routing))
 	if i.via == nil {
 		i.via = c.table.originRoute
 	}
@@ -91,14 +92,14 @@ func (c ambiguityCheck) interpret(routes matchedRoutes, path string, parse func(
 	if search.req != nil { // otherwise no route has a template
 		query = search.req.Query
 	}
-	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && i.via.checksDestination() {
+	if i.target, i.isValid = i.via.destinationOf(search.host, path, query); i.isValid && i.via.ChecksDestination() {
 		if search.req != nil {
 			search.req = withQueryOf(search.req, i.via, i.target)
 		}
-		a := arrival{table: c.table, search: search, routing: routing, access: access}
+		a := Arrival{table: c.table, search: search, routing: routing, access: access}
 		a.target, a.query = parse(i.target.path), i.target.query
 		var err error
-		i.rules, err = a.appendRules(i.rules)
+		i.rules, err = a.AppendRules(i.rules)
 		i.isValid = err == nil
 	}
 	return i
@@ -149,28 +150,30 @@ func (c ambiguityCheck) compareRules(own, other interpretation) string {
 		return otherHeaderRules
 	// With dot segments, a client could take a route's credentials to any other path.
 	case urlpath.HasDotSegment(c.path.Raw) &&
-		!editsAll(other.routing, own.routing, requestFields, func(a, b Field) bool { return a == b }):
+		!editsAll(other.routing, own.routing, requestFields, func(a, b route.Field) bool { return a == b }):
 		return otherHeaderRules
 	}
 	return ""
 }
 
-func (c ambiguityCheck) requiresHTTPS(routing matchedRoutes) bool {
+func (c ambiguityCheck) requiresHTTPS(routing Matches) bool {
 	return c.listenerRedirects && !routing.NamesPort() ||
-		routing.first(func(r *compiledRoute) bool { return r.Redirect == RedirectHTTPS }) != nil
+		routing.first(func(r *Route) bool { return r.Redirect == route.RedirectHTTPS }) != nil
 }
 
-func requestFields(r *compiledRoute) []Field  { return r.RequestFields }
-func responseFields(r *compiledRoute) []Field { return r.ResponseFields }
+func requestFields(r *Route) []route.Field  { return r.RequestFields }
+func responseFields(r *Route) []route.Field { return r.ResponseFields }
 
-func editsSameHeader(a, b Field) bool { return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add }
+func editsSameHeader(a, b route.Field) bool {
+	return strings.EqualFold(a.Name, b.Name) && a.Add == b.Add
+}
 
 // editsAll reports whether the routes of a have a counterpart of each header rule of b.
-func editsAll(a, b matchedRoutes, fieldsOf func(*compiledRoute) []Field, same func(a, b Field) bool) bool {
+func editsAll(a, b Matches, fieldsOf func(*Route) []route.Field, same func(a, b route.Field) bool) bool {
 	for _, r := range b {
 		for _, want := range fieldsOf(r) {
-			isSame := func(f Field) bool { return same(f, want) }
-			if a.first(func(r *compiledRoute) bool { return slices.ContainsFunc(fieldsOf(r), isSame) }) == nil {
+			isSame := func(f route.Field) bool { return same(f, want) }
+			if a.first(func(r *Route) bool { return slices.ContainsFunc(fieldsOf(r), isSame) }) == nil {
 				return false
 			}
 		}

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -10,24 +10,25 @@ import (
 
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
+	"backhand/proxy/route"
 )
 
 // AccessDigests implements [backhand/proxy.Site.AccessDigests]. Digests are sent to other hosts, so
 // they must reveal no secrets and be the same in all versions.
-func (t *routingTable) AccessDigests() map[string]uint16 {
+func (t *Table) AccessDigests() map[string]uint16 {
 	if !slices.ContainsFunc(t.Listeners, func(l Listener) bool { return !l.NoClients }) {
 		return nil
 	}
 	rules := map[string][]string{}
 	fallback := t.originRoute
-	everything := &compiledRoute{hostNames: []string{""}}
-	if slices.ContainsFunc(t.Routes.list(), func(r *compiledRoute) bool { return r.isTerminal && routeCovers(r, everything) }) {
+	everything := &Route{hostNames: []string{""}}
+	if slices.ContainsFunc(t.Routes.All(), func(r *Route) bool { return r.isTerminal && routeCovers(r, everything) }) {
 		fallback = nil
 	}
 	if fallback != nil {
 		rules[fallback.Farm] = nil
 	}
-	for _, r := range t.Routes.list() {
+	for _, r := range t.Routes.All() {
 		for _, farm := range r.farms {
 			if _, known := rules[farm]; !known {
 				rules[farm] = nil
@@ -57,7 +58,7 @@ func (t *routingTable) AccessDigests() map[string]uint16 {
 
 // accessOutline describes the scope and the access rules of a route. It begins with + for a route
 // that restricts access and with - for one that only opens. It is "" for all other routes.
-func (r *compiledRoute) accessOutline() string {
+func (r *Route) accessOutline() string {
 	outlines, b := map[string]string{}, []byte("+")
 	for _, rule := range r.rules {
 		if rule != nil && rule.Access {
@@ -65,7 +66,7 @@ func (r *compiledRoute) accessOutline() string {
 		}
 	}
 	if len(outlines) == 0 {
-		if r.Inherit != InheritNothing {
+		if r.Inherit != route.InheritNothing {
 			return ""
 		}
 		b[0] = '-'
@@ -79,7 +80,7 @@ func (r *compiledRoute) accessOutline() string {
 	noNetworks := access.Networks{}.Outline()
 	b = fmt.Appendln(b, len(r.Listen) > 0, slices.Sorted(slices.Values(r.hosts())), r.prefix,
 		slices.Sorted(slices.Values(r.files)), take("answer", "false"), take("client_cert", "false"),
-		take("rate", Rate{}.String()), take("users", "false"), r.Inherit == InheritNothing,
+		take("rate", route.Rate{}.String()), take("users", "false"), r.Inherit == route.InheritNothing,
 		take("allow", noNetworks), take("deny", noNetworks))
 	for _, setting := range slices.Sorted(maps.Keys(outlines)) {
 		b = fmt.Appendln(b, setting, outlines[setting])

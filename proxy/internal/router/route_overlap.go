@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"math"
@@ -8,31 +8,32 @@ import (
 
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
 // This file compares the scopes of routes without looking at a request.
 
-func (r *compiledRoute) listensOn(port uint16) bool {
+func (r *Route) listensOn(port uint16) bool {
 	return len(r.Listen) == 0 || slices.Contains(r.Listen, port)
 }
 
-func (r *compiledRoute) matchesAllPaths() bool {
+func (r *Route) matchesAllPaths() bool {
 	return r.prefix == "" && len(r.Files) == 0 && r.When == ""
 }
 
 // samePaths reports whether two routes differ at most in their hosts and ports.
-func samePaths(a, b *compiledRoute) bool {
+func samePaths(a, b *Route) bool {
 	return a.prefix == b.prefix && a.When == b.When && slices.Equal(a.files, b.files)
 }
 
 // withinPaths reports whether outer includes all paths of inner, whatever their hosts and ports.
-func withinPaths(inner, outer *compiledRoute) bool {
+func withinPaths(inner, outer *Route) bool {
 	return prefixCovers(outer.prefix, inner.prefix) && (outer.When == "" || outer.When == inner.When) &&
 		withinFiles(inner, outer)
 }
 
 // withinFiles reports whether outer has all file patterns of inner, or none.
-func withinFiles(inner, outer *compiledRoute) bool {
+func withinFiles(inner, outer *Route) bool {
 	isOtherFile := func(f string) bool { return !slices.Contains(outer.files, f) }
 	return len(outer.files) == 0 || len(inner.files) > 0 && !slices.ContainsFunc(inner.files, isOtherFile)
 }
@@ -52,7 +53,7 @@ func hostCovers(outer, inner string) bool {
 const maxScannedHosts = 8
 
 // hostsCovering returns the route's host names and wildcards that may include host.
-func (r *compiledRoute) hostsCovering(host string) []string {
+func (r *Route) hostsCovering(host string) []string {
 	if r.hostSet == nil {
 		return r.hosts()
 	}
@@ -60,14 +61,14 @@ func (r *compiledRoute) hostsCovering(host string) []string {
 }
 
 // matchesHost reports whether the route includes a host name or wildcard.
-func (r *compiledRoute) matchesHost(host string) bool {
+func (r *Route) matchesHost(host string) bool {
 	return slices.ContainsFunc(r.hostsCovering(host), func(h string) bool { return hostCovers(h, host) })
 }
 
 // commonHosts returns the host names and wildcards of either route that both routes include.
-func commonHosts(a, b *compiledRoute) (common []string) {
+func commonHosts(a, b *Route) (common []string) {
 	seen := map[string]bool{}
-	for _, r := range [...]*compiledRoute{a, b} {
+	for _, r := range [...]*Route{a, b} {
 		for _, h := range r.hosts() {
 			if a.matchesHost(h) && b.matchesHost(h) && !seen[h] {
 				seen[h], common = true, append(common, h)
@@ -79,11 +80,11 @@ func commonHosts(a, b *compiledRoute) (common []string) {
 
 // routesOverlap reports whether the ports, hosts and paths of two routes allow a request to match
 // both.
-func routesOverlap(a, b *compiledRoute) bool {
+func routesOverlap(a, b *Route) bool {
 	return (len(a.Listen) == 0 || slices.ContainsFunc(a.Listen, b.listensOn)) && overlapOnAnyPort(a, b)
 }
 
-func overlapOnAnyPort(a, b *compiledRoute) bool {
+func overlapOnAnyPort(a, b *Route) bool {
 	x, y := a.prefix, b.prefix
 	if a.matchesPathParams || b.matchesPathParams {
 		x, y = urlpath.WithoutParameters(x), urlpath.WithoutParameters(y)
@@ -93,7 +94,7 @@ func overlapOnAnyPort(a, b *compiledRoute) bool {
 }
 
 // hostRank orders the lists in which [Routes.find] meets routes for a host: the highest first.
-func hostRank(r *compiledRoute, host string) (rank int) {
+func hostRank(r *Route, host string) (rank int) {
 	for _, h := range r.hostsCovering(host) {
 		switch {
 		case h == "" || !hostCovers(h, host):
@@ -110,7 +111,7 @@ func hostRank(r *compiledRoute, host string) (rank int) {
 }
 
 // routePrecedes reports whether the router tries a before b for a host that both include.
-func routePrecedes(a, b *compiledRoute, host string) bool {
+func routePrecedes(a, b *Route, host string) bool {
 	if x, y := hostRank(a, host), hostRank(b, host); x != y {
 		return x > y
 	}
@@ -121,12 +122,12 @@ func routePrecedes(a, b *compiledRoute, host string) bool {
 }
 
 // isExceptionTo reports whether r takes requests for a host away from a refusal in the same list.
-func isExceptionTo(r, denyRule *compiledRoute, host string) bool {
+func isExceptionTo(r, denyRule *Route, host string) bool {
 	return overridesDenyRule(r, denyRule) && hostRank(r, host) == hostRank(denyRule, host)
 }
 
 // routeCovers reports whether outer matches every request that inner matches.
-func routeCovers(outer, inner *compiledRoute) bool {
+func routeCovers(outer, inner *Route) bool {
 	missesPort := func(port uint16) bool { return !outer.listensOn(port) }
 	missesHost := func(host string) bool { return !outer.matchesHost(host) }
 	return len(outer.Files) == 0 && outer.When == "" && prefixCovers(outer.prefix, inner.prefix) &&
@@ -135,15 +136,15 @@ func routeCovers(outer, inner *compiledRoute) bool {
 }
 
 // Farms returns the farms that can serve requests to which the rules of the i-th route apply.
-func (rs *routeSet) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
+func (rs *Routes) Farms(i int) []string { return rs.farmsOf(rs.all[i]) }
 
-func (rs *routeSet) farmsOf(r *compiledRoute) (farms []string) {
-	var candidates, covering []*compiledRoute
+func (rs *Routes) farmsOf(r *Route) (farms []string) {
+	var candidates, covering []*Route
 	for _, o := range rs.scopes().overlapping(r) {
 		if o.Farm == "" || !routesOverlap(r, o) {
 			continue
 		}
-		if r.Farm == "" || o.Inherit == InheritAccess {
+		if r.Farm == "" || o.Inherit == route.InheritAccess {
 			candidates = append(candidates, o)
 		}
 		if routeCovers(o, r) {
@@ -152,7 +153,7 @@ func (rs *routeSet) farmsOf(r *compiledRoute) (farms []string) {
 	}
 	seen := map[string]bool{}
 	isNew := func(farm string) bool { return !seen[farm] }
-	addFarmsOf := func(o *compiledRoute) {
+	addFarmsOf := func(o *Route) {
 		for _, farm := range o.farms {
 			if isNew(farm) {
 				seen[farm], farms = true, append(farms, farm)
@@ -165,7 +166,7 @@ func (rs *routeSet) farmsOf(r *compiledRoute) (farms []string) {
 			continue
 		}
 		hosts := commonHosts(r, o)
-		shadows := func(c *compiledRoute) bool {
+		shadows := func(c *Route) bool {
 			return c != o && !slices.ContainsFunc(hosts, func(h string) bool { return !routePrecedes(c, o, h) })
 		}
 		if !slices.ContainsFunc(covering, shadows) {
@@ -177,7 +178,7 @@ func (rs *routeSet) farmsOf(r *compiledRoute) (farms []string) {
 
 // These functions express the scope of a route as a condition for [when.Solver].
 
-func hostsCondition(r *compiledRoute) *when.Condition {
+func hostsCondition(r *Route) *when.Condition {
 	var hosts []*when.Condition
 	for _, h := range r.hosts() {
 		hosts = append(hosts, hostCondition(h))
@@ -205,12 +206,12 @@ func quotePattern(s string) string { return regexp.QuoteMeta(strings.ToValidUTF8
 
 // pathCondition returns the condition for a route's path, files and when. It ignores path
 // parameters, and so holds for more requests than a route that names some.
-func pathCondition(r *compiledRoute) *when.Condition {
+func pathCondition(r *Route) *when.Condition {
 	return when.All(prefixCondition(urlpath.WithoutParameters(r.prefix)), segmentCondition(r))
 }
 
 // segmentCondition is like pathCondition, without the route's path.
-func segmentCondition(r *compiledRoute) *when.Condition {
+func segmentCondition(r *Route) *when.Condition {
 	var all []*when.Condition
 	if len(r.files) > 0 && !r.matchesPathParams {
 		var patterns []string

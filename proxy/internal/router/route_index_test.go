@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"fmt"
@@ -10,11 +10,12 @@ import (
 
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
 // findLinear is a reference implementation of Routes.find that tests every route instead of using
 // the index.
-func findLinear(rs *routeSet, s routeSearch, path string, w urlpath.Quirks) (ls matchedRoutes) {
+func findLinear(rs *Routes, s routeSearch, path string, w urlpath.Quirks) (ls Matches) {
 	s.path, s.pathNoParams, s.pathVariant = path, urlpath.WithoutParameters(path), w
 	hosts := []string{s.host}
 	for domain := s.host; domain != ""; {
@@ -24,16 +25,16 @@ func findLinear(rs *routeSet, s routeSearch, path string, w urlpath.Quirks) (ls 
 	inheriting := false
 	for _, byPort := range []bool{true, false} {
 		for _, host := range append(hosts, "") {
-			list := slices.DeleteFunc(slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity), func(r *compiledRoute) bool {
+			list := slices.DeleteFunc(slices.SortedStableFunc(slices.Values(rs.all), compareSpecificity), func(r *Route) bool {
 				return byPort != (len(r.Listen) > 0) || !r.listensOn(s.port) || !slices.Contains(r.hosts(), host) || !r.matches(&s)
 			})
-			exception := matchedRoutes(list).first(func(r *compiledRoute) bool { return r.isTerminal && !r.isDenyRule })
+			exception := Matches(list).first(func(r *Route) bool { return r.isTerminal && !r.isDenyRule })
 			for _, r := range list {
 				if slices.Contains(ls, r) || exception != nil && overridesDenyRule(exception, r) && !(inheriting && exception.Farm == "") {
 					continue
 				}
 				if ls = append(ls, r); r.isTerminal {
-					if inheriting = r.Inherit == InheritAccess || inheriting && r.Farm == ""; !inheriting {
+					if inheriting = r.Inherit == route.InheritAccess || inheriting && r.Farm == ""; !inheriting {
 						return ls
 					}
 				}
@@ -51,7 +52,7 @@ func drawOddPath(t *rapid.T) string {
 }
 
 // drawOddRoutes returns a random route table with unusual path prefixes and long lists of hosts.
-func drawOddRoutes(t *rapid.T, list []Route) *routeSet {
+func drawOddRoutes(t *rapid.T, list []route.Route) *Routes {
 	for i := range list {
 		before := list[i]
 		if rapid.Bool().Draw(t, "odd path") {
@@ -60,11 +61,11 @@ func drawOddRoutes(t *rapid.T, list []Route) *routeSet {
 		if len(list[i].Host) > 0 && rapid.Bool().Draw(t, "many hosts") {
 			list[i].Host = append(strings.Fields("1.t 2.t 3.t 4.t 5.t 6.t 7.t 8.t"), list[i].Host...)
 		}
-		if _, err := NewRoutes(list); err != nil {
+		if _, err := Compile(list, nil); err != nil {
 			list[i] = before
 		}
 	}
-	return siteWith(t, false, list...).Routes.set
+	return tableWith(t, list...).Routes
 }
 
 func TestRouteIndexMatchesLinearSearch(t *testing.T) {
@@ -97,7 +98,7 @@ func (noValues) AppendHeader(dst []string, _ string) []string  { return dst }
 func (noValues) AppendCookies(dst []string, _ string) []string { return dst }
 func (noValues) AppendQuery(dst []string, _ string) []string   { return dst }
 
-func indexesOf(routes []*compiledRoute) (indexes []int) {
+func indexesOf(routes []*Route) (indexes []int) {
 	for _, r := range routes {
 		indexes = append(indexes, r.index)
 	}
@@ -117,7 +118,7 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 			r.hostSet = nil
 		}
 		for i, r := range rs.all {
-			want := indexesOf(slices.DeleteFunc(slices.Clone(rs.all), func(o *compiledRoute) bool {
+			want := indexesOf(slices.DeleteFunc(slices.Clone(rs.all), func(o *Route) bool {
 				return o == r || o.isTerminal && o.Farm == "" || !overlapOnAnyPort(r, o)
 			}))
 			if !slices.Equal(got[i], want) {
@@ -128,16 +129,16 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 }
 
 // manyRoutes returns n routes that differ in their path or host, and a request for the last one.
-func manyRoutes(tb testing.TB, n int, byHost bool) (rs *routeSet, host, path string) {
-	list, chain := make([]Route, n), anyChain(tb)
+func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path string) {
+	list, chain := make([]route.Route, n), anyChain(tb)
 	for i := range list {
-		list[i] = Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
+		list[i] = route.Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
 		if host, path = "example.com", list[i].Path+"/index.html"; byHost {
 			host = fmt.Sprintf("%04d.example.com", i)
 			list[i].Host, list[i].Path = []string{host}, "/"
 		}
 	}
-	rs, err := compileRoutes(list, nil)
+	rs, err := Compile(list, nil)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -147,11 +148,11 @@ func manyRoutes(tb testing.TB, n int, byHost bool) (rs *routeSet, host, path str
 func TestLookupTestsOnlyRoutesOnThePath(t *testing.T) {
 	rs, host, path := manyRoutes(t, 5000, false)
 	tested := 0
-	rs.anyPort.anyHost.visit(path, func(*compiledRoute) bool { tested++; return true })
+	rs.anyPort.anyHost.visit(path, func(*Route) bool { tested++; return true })
 	if tested != 1 {
 		t.Errorf("%d routes were tested, want 1", tested)
 	}
-	buf := make(matchedRoutes, 4)
+	buf := make(Matches, 4)
 	if n := testing.AllocsPerRun(10, func() { rs.find(buf, routeSearch{host: host}, path, 0) }); n != 0 {
 		t.Errorf("a lookup allocates %v times", n)
 	}
@@ -162,10 +163,10 @@ func BenchmarkFindRoute(b *testing.B) {
 		for _, n := range []int{5, 50, 500, 5000} {
 			b.Run(fmt.Sprint(kind, "/", n), func(b *testing.B) {
 				rs, host, path := manyRoutes(b, n, kind == "hosts")
-				buf := make(matchedRoutes, 4)
+				buf := make(Matches, 4)
 				b.ReportAllocs()
 				for b.Loop() {
-					if rs.find(buf, routeSearch{host: host}, path, 0).terminal() == nil {
+					if rs.find(buf, routeSearch{host: host}, path, 0).Terminal() == nil {
 						b.Fatal("no route")
 					}
 				}

@@ -1,10 +1,11 @@
-package proxy
+package router
 
 import (
 	"math/bits"
 	"slices"
 
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/route"
 )
 
 // combination says whose rules of one kind apply if several matching routes have one.
@@ -16,20 +17,20 @@ const (
 	allByNarrowness                      // the narrowest paths first
 	firstRoute
 	narrowestRoute
-	routesInEffect  // see matchedRoutes.inEffect
+	routesInEffect  // see Matches.inEffect
 	inheritedRoutes // all that the request reaches only by inheritance
 )
 
 // choose reduces and orders ls in place. Each of its routes has a rule of the kind.
-func (c combination) choose(ls matchedRoutes) matchedRoutes {
+func (c combination) choose(ls Matches) Matches {
 	switch c {
 	case allRoutesReversed:
 		slices.Reverse(ls)
 	case allByNarrowness, narrowestRoute:
-		slices.SortStableFunc(ls, func(a, b *compiledRoute) int { return compareNarrowness(b, a) })
+		slices.SortStableFunc(ls, func(a, b *Route) int { return compareNarrowness(b, a) })
 	case routesInEffect:
 		n := 0
-		for r := range ls.inEffect(func(*compiledRoute) bool { return true }) {
+		for r := range ls.inEffect(func(*Route) bool { return true }) {
 			ls[n], n = r, n+1
 		}
 		return ls[:n]
@@ -41,17 +42,17 @@ func (c combination) choose(ls matchedRoutes) matchedRoutes {
 }
 
 // kinds returns the bit set of the kinds of rules that the routes have.
-func (ls matchedRoutes) kinds() (set uint64) {
+func (ls Matches) kinds() (set uint64) {
 	for _, r := range ls {
 		set |= r.kinds
 	}
 	return set
 }
 
-// appendRules appends the access rules of guards and the other rules of routes, except for those
+// AppendRules appends the access rules of guards and the other rules of routes, except for those
 // that list already has. The first numRouting guards are not inherited.
-func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting int) []*filter.Rule {
-	var buf [8]*compiledRoute
+func AppendRules(list []*filter.Rule, routes, guards Matches, numRouting int) []*filter.Rule {
+	var buf [8]*Route
 	known, kinds := list, routes.kinds()|guards.kinds()
 	for ; kinds != 0; kinds &= kinds - 1 {
 		k := bits.TrailingZeros64(kinds)
@@ -78,19 +79,19 @@ func appendRules(list []*filter.Rule, routes, guards matchedRoutes, numRouting i
 	return list
 }
 
-// outerRules compiles the settings of a listener or the site as a route for all paths, which
+// OuterRules compiles the settings of a listener or the site as a route for all paths, which
 // follows the routes of a request. It returns nil if there are none, and skips invalid ones.
-func outerRules(from string, settings Route) matchedRoutes {
-	r := &compiledRoute{Route: settings}
+func OuterRules(from string, settings route.Route) Matches {
+	r := &Route{Route: settings}
 	if r.compileFilters(from, nil); r.kinds == 0 {
 		return nil
 	}
-	return matchedRoutes{r}
+	return Matches{r}
 }
 
-// reservedHeaders returns the request headers that only filters may set; see filter.Reserver.
-func (rs *routeSet) reservedHeaders() (names []string) {
-	for _, r := range rs.list() {
+// ReservedHeaders returns the request headers that only filters may set; see filter.Reserver.
+func (rs *Routes) ReservedHeaders() (names []string) {
+	for _, r := range rs.All() {
 		for _, rule := range r.rules {
 			if rule == nil {
 				continue

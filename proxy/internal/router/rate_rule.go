@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -30,10 +30,10 @@ func (r *ruleInput) compileRate(sources ...access.KeySource) (filter.Filter, boo
 	return &access.Rate{Route: r.index, Text: text, Key: key, Headers: r.RateHeaders}, true
 }
 
-// newLimiters returns the limiters by route index. A limiter keeps its counts as long as its name,
+// NewLimiters returns the limiters by route index. A limiter keeps its counts as long as its name,
 // rate and burst stay the same.
-func (rs *routeSet) newLimiters(table *rate.Table) []*rate.Limiter {
-	routes, scopes := rs.list(), map[string]int{}
+func (rs *Routes) NewLimiters(table *rate.Table) []*rate.Limiter {
+	routes, scopes := rs.All(), map[string]int{}
 	for _, r := range routes {
 		if r.RateShared {
 			scopes[r.rateScope()]++
@@ -66,7 +66,7 @@ func (rs *routeSet) newLimiters(table *rate.Table) []*rate.Limiter {
 
 // rateScope describes the requests of a route in the same way on all agents. It omits the order of
 // routes and lists, and the route's name and ports, because they may differ between hosts.
-func (r *compiledRoute) rateScope() string {
+func (r *Route) rateScope() string {
 	return fmt.Sprintf("cluster %q %q %q %q %q %q", slices.Sorted(slices.Values(r.hosts())), r.prefix,
 		slices.Sorted(slices.Values(r.files)), r.ownCondition, r.PathRegex, r.HostRegex)
 }

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -8,17 +8,18 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/route"
 )
 
 // A route with InheritAccess also gets the access rules of all other URLs, on the same host and
 // port, that lead to its request's destination. Bypasses reports the same rules for other routes.
 
-func inheritsAtDestination(r *compiledRoute) bool {
-	return r != nil && r.Farm != "" && r.Inherit == InheritAccess
+func inheritsAtDestination(r *Route) bool {
+	return r != nil && r.Farm != "" && r.Inherit == route.InheritAccess
 }
 
-// checksDestination reports whether the requests of r may get the rules of their destination.
-func (r *compiledRoute) checksDestination() bool {
+// ChecksDestination reports whether the requests of r may get the rules of their destination.
+func (r *Route) ChecksDestination() bool {
 	return inheritsAtDestination(r) || r.Farm != "" && r.template != nil
 }
 
@@ -42,16 +43,16 @@ func areSameRules(a, b []*filter.Rule) bool {
 		!slices.ContainsFunc(b, func(r *filter.Rule) bool { return !hasSameRule(a, r) })
 }
 
-func declaresOpen(r *compiledRoute) bool { return r.Inherit == InheritNothing }
+func declaresOpen(r *Route) bool { return r.Inherit == route.InheritNothing }
 
 // refusesPath reports whether the route denies access, or hides a path with a status such as 404.
-func refusesPath(r *compiledRoute) bool { return r.Answer/100 == 4 && !r.matchesAllPaths() }
+func refusesPath(r *Route) bool { return r.Answer/100 == 4 && !r.matchesAllPaths() }
 
 // hidesPath reports whether the route refuses a path with a response that routes do not inherit.
-func hidesPath(r *compiledRoute) bool { return refusesPath(r) && !deniesAccess(r) }
+func hidesPath(r *Route) bool { return refusesPath(r) && !deniesAccess(r) }
 
 // guardKindsOf returns the kinds of r's rules that protect a destination.
-func guardKindsOf(r *compiledRoute) []auditKind {
+func guardKindsOf(r *Route) []auditKind {
 	if hidesPath(r) {
 		isAnswer := func(rule *filter.Rule) bool { return rule != nil && rule.Setting == "answer" }
 		return []auditKind{auditKind(slices.IndexFunc(r.rules, isAnswer))}
@@ -63,19 +64,19 @@ func guardKindsOf(r *compiledRoute) []auditKind {
 }
 
 // testsSegments reports whether r selects paths by more than their prefix.
-func testsSegments(r *compiledRoute) bool {
+func testsSegments(r *Route) bool {
 	return len(r.files) > 0 || r.when != nil && r.when.TestsPath()
 }
 
 // protectsDestinations reports whether the rules of r protect the destinations of the requests that
 // via serves. If via sends all paths to one page, a rule for only some of them does not.
-func protectsDestinations(r, via *compiledRoute) bool {
+func protectsDestinations(r, via *Route) bool {
 	return r == via || via.template == nil || via.template.UsesPath() || len(r.prefix) <= len(via.prefix) && !testsSegments(r)
 }
 
 // guard is a rule that protects the destinations of the requests that via serves.
 type guard struct {
-	route, via *compiledRoute
+	route, via *Route
 	kind       auditKind
 }
 
@@ -84,7 +85,7 @@ func (g guard) rule() *filter.Rule { return g.route.rules[g.kind] }
 // isReplacedBy reports whether r, one of the routes of a request that servedBy serves, has the
 // rule or deliberately replaces it. As with inheritance, only a route whose destinations lie within
 // the protected ones replaces a rule.
-func (g guard) isReplacedBy(r, servedBy *compiledRoute) bool {
+func (g guard) isReplacedBy(r, servedBy *Route) bool {
 	k, p := g.kind, g.route
 	if r == p {
 		return r == servedBy || !hidesPath(p)
@@ -93,7 +94,7 @@ func (g guard) isReplacedBy(r, servedBy *compiledRoute) bool {
 }
 
 // isOverriddenBy is the part of isReplacedBy that does not depend on the value of the rule.
-func (g guard) isOverriddenBy(r, servedBy *compiledRoute) bool {
+func (g guard) isOverriddenBy(r, servedBy *Route) bool {
 	k, p := g.kind, g.route
 	switch isHidden := hidesPath(p); {
 	case isHidden && r != servedBy:
@@ -119,23 +120,23 @@ func (g guard) condition() string {
 // protectedRequest is the result of routing a request in order to learn the rules that protect its
 // destination. Routes that respond themselves must not hide the rules behind them.
 type protectedRequest struct {
-	via        *compiledRoute // serves the request; nil if nothing does
-	refusal    *compiledRoute // may be nil
-	numRouting int            // see appendRules
+	via        *Route // serves the request; nil if nothing does
+	refusal    *Route // may be nil
+	numRouting int    // see AppendRules
 }
 
 // findProtected also returns the routes whose access rules apply, in the memory of buf.
-func (t *routingTable) findProtected(
-	buf matchedRoutes, search routeSearch, path string, w urlpath.Quirks,
-) (p protectedRequest, access matchedRoutes) {
-	var routing matchedRoutes
-	for _, search.skip = range [...]func(*compiledRoute) bool{
+func (t *Table) findProtected(
+	buf Matches, search routeSearch, path string, w urlpath.Quirks,
+) (p protectedRequest, access Matches) {
+	var routing Matches
+	for _, search.skip = range [...]func(*Route) bool{
 		nil,
-		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" && !refusesPath(r) },
-		func(r *compiledRoute) bool { return r.isTerminal && r.Farm == "" },
+		func(r *Route) bool { return r.isTerminal && r.Farm == "" && !refusesPath(r) },
+		func(r *Route) bool { return r.isTerminal && r.Farm == "" },
 	} {
-		routing, access = t.Routes.find(buf, search, path, w).split()
-		p.via, p.numRouting = routing.terminal(), len(routing)
+		routing, access = t.Routes.find(buf, search, path, w).Split()
+		p.via, p.numRouting = routing.Terminal(), len(routing)
 		if p.via == nil {
 			p.via = t.originRoute
 		}
@@ -150,12 +151,12 @@ func (t *routingTable) findProtected(
 }
 
 // appendGuards appends the rules that the request has to pass.
-func (p protectedRequest) appendGuards(guards []guard, access matchedRoutes) []guard {
+func (p protectedRequest) appendGuards(guards []guard, access Matches) []guard {
 	if p.refusal != nil && protectsDestinations(p.refusal, p.via) {
 		guards = append(guards, guard{p.refusal, p.via, guardKindsOf(p.refusal)[0]})
 	}
 	var buf [8]*filter.Rule
-	for _, rule := range appendRules(buf[:0], nil, access, p.numRouting) {
+	for _, rule := range AppendRules(buf[:0], nil, access, p.numRouting) {
 		for _, r := range access {
 			if k := slices.Index(r.rules, rule); k >= 0 && protectsDestinations(r, p.via) {
 				guards = append(guards, guard{r, p.via, auditKind(k)})
@@ -165,30 +166,30 @@ func (p protectedRequest) appendGuards(guards []guard, access matchedRoutes) []g
 	return guards
 }
 
-// arrival is a request that a route with a farm serves, as the members receive it.
-type arrival struct {
-	table   *routingTable
+// Arrival is a request that a route with a farm serves, as the members receive it.
+type Arrival struct {
+	table   *Table
 	search  routeSearch // its conditions see query
-	routing matchedRoutes
-	access  matchedRoutes // nil: no rule is replaced, and the request's own URL is examined too
+	routing Matches
+	access  Matches // nil: no rule is replaced, and the request's own URL is examined too
 	target  urlpath.Path
 	query   string // without the question mark
 	// wantsAll keeps each of several equal rules, because the audit asks for a particular one.
 	wantsAll bool
 }
 
-// newArrival describes a request that its own rules have admitted. target and query are those for
+// NewArrival describes a request that its own rules have admitted. target and query are those for
 // the members, and req.Values must have that query too.
-func (t *routingTable) newArrival(req *routeRequest, routing, access matchedRoutes, target urlpath.Path, query string) arrival {
-	return arrival{table: t, search: req.newSearch(), routing: routing, access: access, target: target, query: query}
+func (t *Table) NewArrival(req *Request, routing, access Matches, target urlpath.Path, query string) Arrival {
+	return Arrival{table: t, search: req.newSearch(), routing: routing, access: access, target: target, query: query}
 }
 
-// appendRules appends the access rules of the destination that rules does not have yet.
-func (a arrival) appendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	own := a.routing.terminal()
+// AppendRules appends the access rules of the destination that rules does not have yet.
+func (a Arrival) AppendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
+	own := a.routing.Terminal()
 	if own.template != nil {
 		// An older agent of the member would serve its status page.
-		if isStatus, err := a.table.matchStatusPath(new(a.target)); isStatus || err != nil {
+		if isStatus, err := a.table.MatchStatusPath(new(a.target)); isStatus || err != nil {
 			return nil, failure.New(failure.ClientNotAllowed, errors.New("the rewritten path is the status page"))
 		}
 		var err error
@@ -206,22 +207,22 @@ func (a arrival) appendRules(rules []*filter.Rule) ([]*filter.Rule, error) {
 	return rules, err
 }
 
-func (a arrival) inherits() bool {
-	return inheritsAtDestination(a.routing.terminal()) && !slices.ContainsFunc(a.routing, declaresOpen)
+func (a Arrival) inherits() bool {
+	return inheritsAtDestination(a.routing.Terminal()) && !slices.ContainsFunc(a.routing, declaresOpen)
 }
 
 // appendTargetRules appends the access rules of each other way in which a client of this host and
 // port can reach the target of a rewrite with captures.
-func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
-	rs, own, passed := a.table.Routes, a.routing.terminal(), rules
-	if own.Inherit == InheritNothing || !rs.destinations().hasGuards {
+func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error) {
+	rs, own, passed := a.table.Routes, a.routing.Terminal(), rules
+	if own.Inherit == route.InheritNothing || !rs.destinations().hasGuards {
 		return rules, nil
 	}
 	var err error
-	known := map[*compiledRoute][]*filter.Rule{}
+	known := map[*Route][]*filter.Rule{}
 	plain := urlpath.Normalize(urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(a.target.Raw)))
 	// addRulesOf adds and returns the rules of the URL that via leads to the target.
-	addRulesOf := func(via *compiledRoute) []*filter.Rule {
+	addRulesOf := func(via *Route) []*filter.Rule {
 		found, isKnown := known[via]
 		switch {
 		case isKnown || err != nil:
@@ -231,7 +232,7 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 		case via.template == nil:
 			found, err = a.rulesOfURL(urlpath.Parse(cmp.Or(via.prefix+plain[len(via.targetDir):], "/")), via)
 		default:
-			found = appendRules(nil, nil, rs.withInheritedRules(via, a.search), 0)
+			found = AppendRules(nil, nil, rs.withInheritedRules(via, a.search), 0)
 		}
 		known[via] = found
 		for _, rule := range found {
@@ -244,7 +245,7 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 	addRulesOf(nil)
 	visit := func(c *guardClass) {
 		if via := c.sample.via; via.to != "" && prefixCovers(via.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
-			c.search(passed, func(via *compiledRoute, rule *filter.Rule) bool {
+			c.search(passed, func(via *Route, rule *filter.Rule) bool {
 				found := addRulesOf(via)
 				return rule != nil && !a.wantsAll && hasSameRule(found, rule)
 			})
@@ -267,19 +268,19 @@ func (a arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 
 // rulesOfURL returns the access rules of a path that leads to the request's farm. via rewrites the
 // path to the target, or is nil for the target itself. All interpretations must agree.
-func (a arrival) rulesOfURL(path urlpath.Path, via *compiledRoute) ([]*filter.Rule, error) {
+func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, error) {
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
-	s.skip = func(r *compiledRoute) bool {
+	s.skip = func(r *Route) bool {
 		leadsElsewhere := r.template != nil || r.To != "" && r.to != r.prefix
 		return r != via && (leadsElsewhere || r.isTerminal && r.Farm == "" && !deniesAccess(r))
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
-		routing, access := a.table.Routes.find(nil, s, path, w).split()
-		if r := routing.terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.terminal().hasFarm) {
+		routing, access := a.table.Routes.find(nil, s, path, w).Split()
+		if r := routing.Terminal(); r != nil && r.Farm != "" && !slices.ContainsFunc(r.farms, a.routing.Terminal().hasFarm) {
 			return nil
 		}
-		return appendRules(nil, nil, access, 0)
+		return AppendRules(nil, nil, access, 0)
 	}
 	rules := rulesOf(path.Normalized, 0)
 	if w := path.FindAmbiguity(func(other string, w urlpath.Quirks) bool { return !areSameRules(rules, rulesOf(other, w)) }); w != 0 {
@@ -290,19 +291,19 @@ func (a arrival) rulesOfURL(path urlpath.Path, via *compiledRoute) ([]*filter.Ru
 
 // withInheritedRules returns r and the routes whose access rules it inherits for all its requests.
 // A template cannot be reversed, so there is no request with which to test conditional routes.
-func (rs *routeSet) withInheritedRules(r *compiledRoute, s routeSearch) matchedRoutes {
-	if r.Inherit != InheritAccess {
-		return matchedRoutes{r}
+func (rs *Routes) withInheritedRules(r *Route, s routeSearch) Matches {
+	if r.Inherit != route.InheritAccess {
+		return Matches{r}
 	}
-	s.skip = func(o *compiledRoute) bool { return o.when != nil || len(o.Files) > 0 }
+	s.skip = func(o *Route) bool { return o.when != nil || len(o.Files) > 0 }
 	s.inheriting = true
-	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).split()
-	return append(matchedRoutes{r}, inherited...)
+	_, inherited := rs.find(nil, s, cmp.Or(r.prefix, "/"), 0).Split()
+	return append(Matches{r}, inherited...)
 }
 
 // appendInheritedRules appends the rules that protect the target on a farm, unless the request's
 // routes have or replace them. It considers every interpretation of the target.
-func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
+func (a Arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*filter.Rule, error) {
 	if !a.table.Routes.destinations().hasGuards {
 		return rules, nil
 	}
@@ -328,14 +329,14 @@ func (a arrival) appendInheritedRules(rules []*filter.Rule, farm string) ([]*fil
 	return rules, nil
 }
 
-func (a arrival) replaces(g guard) bool {
-	return slices.ContainsFunc(a.access, func(r *compiledRoute) bool { return g.isReplacedBy(r, a.routing.terminal()) })
+func (a Arrival) replaces(g guard) bool {
+	return slices.ContainsFunc(a.access, func(r *Route) bool { return g.isReplacedBy(r, a.routing.Terminal()) })
 }
 
-// mayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
+// MayFallBack reports whether a request that has passed the given rules may go to a fallback farm.
 // It is too late to apply other rules, and applying them to every request would restrict the
-// route's own farm. isAmbiguous is the result of [routingTable.IsAmbiguous].
-func (a arrival) mayFallBack(passed []*filter.Rule, farm string, isAmbiguous bool) bool {
+// route's own farm. isAmbiguous is the result of [Table.IsAmbiguous].
+func (a Arrival) MayFallBack(passed []*filter.Rule, farm string, isAmbiguous bool) bool {
 	if isAmbiguous { // the routes of another interpretation may inherit, and replace nothing
 		a.access = nil
 	} else if !a.inherits() {
@@ -347,9 +348,9 @@ func (a arrival) mayFallBack(passed []*filter.Rule, farm string, isAmbiguous boo
 
 // appendGuardsOf appends the rules of the URLs that lead to d. It may omit the request's own URL,
 // rules that the request has passed or replaces, and all but one of equal rules.
-func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
-	var buf [4]*compiledRoute
-	t, own := a.table, a.routing.terminal()
+func (a Arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destination, w urlpath.Quirks) []guard {
+	var buf [4]*Route
+	t, own := a.table, a.routing.Terminal()
 	if own.rewrites() || !own.hasFarm(d.farm) || a.access == nil {
 		// A rule for /admin on this farm covers /admin/reports, even if that URL goes to another farm.
 		search := a.search
@@ -361,13 +362,13 @@ func (a arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 		}
 	}
 	d.path = urlpath.WithoutParameters(d.path)
-	known := map[*compiledRoute][2]int{} // the bounds of a route's part of guards
+	known := map[*Route][2]int{} // the bounds of a route's part of guards
 	t.Routes.destinations().visit(a.search, d, func(c *guardClass) {
-		overrides := func(r *compiledRoute) bool { return c.sample.isOverriddenBy(r, own) }
+		overrides := func(r *Route) bool { return c.sample.isOverriddenBy(r, own) }
 		if !c.isMixed && slices.ContainsFunc(a.access, overrides) || !c.mayProtect(a.search, d.path) {
 			return
 		}
-		c.search(passed, func(via *compiledRoute, rule *filter.Rule) bool {
+		c.search(passed, func(via *Route, rule *filter.Rule) bool {
 			if via == own && via.template == nil && a.access != nil {
 				return false
 			}

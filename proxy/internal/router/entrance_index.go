@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 
 // entrance is a route by which requests reach a farm, directly or as a fallback.
 type entrance struct {
-	*compiledRoute
+	*Route
 	farm       string
 	isFallback bool
 	order      int // of the routes and their farms
@@ -32,7 +32,7 @@ type entranceGroup struct {
 	// differing is the bit set of the kinds of access rules whose value differs between members.
 	differing uint64
 	// The last argument and result of matchesAllMembers.
-	lastGuard *compiledRoute
+	lastGuard *Route
 	isMatched bool
 }
 
@@ -49,14 +49,14 @@ type keyedEntrance struct {
 }
 
 func (a *accessAudit) indexEntrances() {
-	routes := slices.Clone(a.table.Routes.list())
-	if len(a.table.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*compiledRoute).rewrites) {
+	routes := slices.Clone(a.table.Routes.All())
+	if len(a.table.Fallbacks) == 0 && !slices.ContainsFunc(routes, (*Route).rewrites) {
 		return
 	}
 	if a.table.originRoute != nil {
 		routes = append(routes, a.table.originRoute)
 	}
-	var scopes []*compiledRoute
+	var scopes []*Route
 	ix, byKey, order := &a.entrances, map[string]*entranceGroup{}, 0
 	for _, r := range routes {
 		if r.Farm == "" || declaresOpen(r) {
@@ -79,7 +79,7 @@ func (a *accessAudit) indexEntrances() {
 	ix.scopes = newScopeIndex(scopes)
 }
 
-func literalsOf(r *compiledRoute) rewrite.Literals {
+func literalsOf(r *Route) rewrite.Literals {
 	if r.template == nil {
 		return rewrite.Literals{}
 	}
@@ -97,7 +97,7 @@ func (g *entranceGroup) buildViews() {
 			return string(tail)
 		}},
 	}
-	for _, argument := range literalsOf(g.members[0].compiledRoute).Arguments {
+	for _, argument := range literalsOf(g.members[0].Route).Arguments {
 		name, _, _ := strings.Cut(argument, "=")
 		g.views = append(g.views, entranceView{keyOf: func(l rewrite.Literals) string {
 			i := slices.IndexFunc(l.Arguments, func(a string) bool { return strings.HasPrefix(a, name+"=") })
@@ -108,7 +108,7 @@ func (g *entranceGroup) buildViews() {
 		}})
 	}
 	for _, o := range g.members {
-		text := literalsOf(o.compiledRoute)
+		text := literalsOf(o.Route)
 		for i, v := range g.views {
 			g.views[i].sorted = append(v.sorted, keyedEntrance{v.keyOf(text), o})
 		}
@@ -121,7 +121,7 @@ func (g *entranceGroup) buildViews() {
 func (g *entranceGroup) add(o entrance) {
 	g.members = append(g.members, o)
 	for k, rule := range o.rules {
-		if rule != nil && rule.Access && !auditKind(k).hasSameRule(o.compiledRoute, g.members[0].compiledRoute) {
+		if rule != nil && rule.Access && !auditKind(k).hasSameRule(o.Route, g.members[0].Route) {
 			g.differing |= 1 << k
 		}
 	}
@@ -129,16 +129,16 @@ func (g *entranceGroup) add(o entrance) {
 
 // destinationScope returns a route whose hosts and path stand for the destinations, on a farm, of
 // the requests that r matches and via serves.
-func destinationScope(r, via *compiledRoute, farm string) *compiledRoute {
+func destinationScope(r, via *Route, farm string) *Route {
 	scope, _ := targetScope(r, via)
-	return &compiledRoute{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
+	return &Route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
 }
 
 // findEntrances returns, in order, the entrances that may bypass the rules by which p protects the
 // destinations of via.
-func (a *accessAudit) findEntrances(p, via *compiledRoute, kinds []auditKind) (found []entrance) {
+func (a *accessAudit) findEntrances(p, via *Route, kinds []auditKind) (found []entrance) {
 	text := literalsOf(via)
-	var scopes []*compiledRoute
+	var scopes []*Route
 	for _, farm := range via.farms {
 		scopes = append(scopes, a.entrances.scopes.overlapping(destinationScope(p, via, farm))...)
 	}
@@ -154,7 +154,7 @@ func (a *accessAudit) findEntrances(p, via *compiledRoute, kinds []auditKind) (f
 
 // mayBypass reports whether checkEntrance has to examine the members of a group.
 func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
-	o, p, k := group.members[0].compiledRoute, g.route, g.kind
+	o, p, k := group.members[0].Route, g.route, g.kind
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {
@@ -169,10 +169,10 @@ func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 
 // matchesAllMembers reports whether matchesEveryAlias holds for the whole group if it holds for one
 // member.
-func (a *accessAudit) matchesAllMembers(p *compiledRoute, group *entranceGroup) bool {
+func (a *accessAudit) matchesAllMembers(p *Route, group *entranceGroup) bool {
 	if group.lastGuard != p {
 		group.lastGuard, group.isMatched = p, !slices.ContainsFunc(group.members, func(o entrance) bool {
-			return !a.matchesEveryAlias(guard{route: p, via: o.compiledRoute}, o.compiledRoute)
+			return !a.matchesEveryAlias(guard{route: p, via: o.Route}, o.Route)
 		})
 	}
 	return group.isMatched

@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"strconv"
@@ -8,14 +8,14 @@ import (
 	"backhand/proxy/internal/when"
 )
 
-// conditionRequest is the request as route conditions see it.
-type conditionRequest struct {
+// ConditionRequest is the request as route conditions see it.
+type ConditionRequest struct {
 	when.Request
 	headers.RequestValues
 }
 
 // AppendHeader includes headers listed in Connection, such as Upgrade, so clients cannot hide any.
-func (a *conditionRequest) AppendHeader(dst []string, name string) []string {
+func (a *ConditionRequest) AppendHeader(dst []string, name string) []string {
 	for i := range a.Section.Fields {
 		if f := &a.Section.Fields[i]; headers.EqualFold(f.Name, name) {
 			dst = append(dst, headers.UnsafeString(f.Value))
@@ -25,7 +25,7 @@ func (a *conditionRequest) AppendHeader(dst []string, name string) []string {
 }
 
 // AppendQuery appends a parameter's values both with and without ";" as a separator.
-func (a *conditionRequest) AppendQuery(dst []string, name string) []string {
+func (a *ConditionRequest) AppendQuery(dst []string, name string) []string {
 	add := func(arg string) {
 		if n, value, _ := strings.Cut(arg, "="); unescapeLenient(n) == name {
 			dst = append(dst, unescapeLenient(value))

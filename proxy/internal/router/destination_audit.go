@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
 // This file finds requests that reach a protected destination under another URL. The two URLs of
@@ -19,7 +20,7 @@ import (
 const maxAliases = 32
 
 // farmsReachedBy returns the farms of r, followed by their fallbacks and theirs.
-func (a *accessAudit) farmsReachedBy(r *compiledRoute) []string {
+func (a *accessAudit) farmsReachedBy(r *Route) []string {
 	farms := slices.Clone(r.farms)
 	for i := 0; i < len(farms) && r != a.table.originRoute; i++ {
 		for _, next := range a.table.Fallbacks[farms[i]] {
@@ -32,7 +33,7 @@ func (a *accessAudit) farmsReachedBy(r *compiledRoute) []string {
 }
 
 // checkDestinations looks for other URLs that lead to the destinations that p protects.
-func (a *accessAudit) checkDestinations(p *compiledRoute) {
+func (a *accessAudit) checkDestinations(p *Route) {
 	kinds := guardKindsOf(p)
 	if len(kinds) == 0 || a.entrances.groups == nil {
 		return
@@ -46,7 +47,7 @@ func (a *accessAudit) checkDestinations(p *compiledRoute) {
 			continue
 		}
 		for _, o := range a.findEntrances(p, via, kinds) {
-			keepsPath := !o.rewrites() && !via.rewrites() || o.compiledRoute == via && via.template == nil
+			keepsPath := !o.rewrites() && !via.rewrites() || o.Route == via && via.template == nil
 			if len(a.found) == maxBypasses {
 				return
 			} else if keepsPath && !o.isFallback {
@@ -55,7 +56,7 @@ func (a *accessAudit) checkDestinations(p *compiledRoute) {
 				continue
 			}
 			for _, k := range kinds {
-				if g := (guard{p, via, k}); !g.isReplacedBy(o.compiledRoute, o.compiledRoute) {
+				if g := (guard{p, via, k}); !g.isReplacedBy(o.Route, o.Route) {
 					a.checkEntrance(g, o)
 				}
 			}
@@ -77,24 +78,24 @@ type destinationQuery struct {
 // and port, and then with those of other hosts and ports.
 func (a *accessAudit) checkEntrance(g guard, o entrance) {
 	p := g.route
-	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.compiledRoute}, guard: g, entrance: o}
-	if !inheritsAtDestination(o.compiledRoute) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.compiledRoute) {
-		for _, q.listener = range a.listenersOf(p, g.via, o.compiledRoute) {
+	q := destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: p, servedBy: o.Route}, guard: g, entrance: o}
+	if !inheritsAtDestination(o.Route) && !capturesKeep(g, o) && !a.matchesEveryAlias(g, o.Route) {
+		for _, q.listener = range a.listenersOf(p, g.via, o.Route) {
 			q.protectedPort = q.listener.Port
 			a.runDestinationQuery(q)
 		}
 	}
 	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
 	if hidesPath(p) || hasSameHosts && len(a.table.Routes.byPort) == 0 ||
-		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.compiledRoute) {
+		len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.Route) {
 		return
 	}
 	hosts := []string{""}
 	if !hasSameHosts {
-		hosts = a.protectedHosts(g, o.compiledRoute)
+		hosts = a.protectedHosts(g, o.Route)
 	}
 	q.otherHostOrPort = true
-	for _, q.listener = range a.listenersOf(o.compiledRoute) {
+	for _, q.listener = range a.listenersOf(o.Route) {
 		for _, l := range a.listenersOf(p, g.via) {
 			for _, q.protectedHost = range hosts {
 				isSamePort := l.Port == q.listener.Port
@@ -108,7 +109,7 @@ func (a *accessAudit) checkEntrance(g guard, o entrance) {
 
 // protectedHosts returns a host of the guard that o serves too and one that it does not, as far as
 // they exist.
-func (a *accessAudit) protectedHosts(g guard, o *compiledRoute) (hosts []string) {
+func (a *accessAudit) protectedHosts(g guard, o *Route) (hosts []string) {
 	all := hostsWithRulesOf(g.route, g.via)
 	for _, isServed := range [...]bool{true, false} {
 		i := slices.IndexFunc(all, func(h string) bool { return o.matchesHost(h) == isServed })
@@ -128,7 +129,7 @@ func capturesKeep(g guard, o entrance) bool {
 
 // matchesEveryAlias reports whether the guard's route also matches each request of o that leads to
 // one of its destinations. checkShadowing covers such requests.
-func (a *accessAudit) matchesEveryAlias(g guard, o *compiledRoute) bool {
+func (a *accessAudit) matchesEveryAlias(g guard, o *Route) bool {
 	p := g.route
 	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
 		return false
@@ -137,11 +138,11 @@ func (a *accessAudit) matchesEveryAlias(g guard, o *compiledRoute) bool {
 }
 
 // keepsMatch reports whether the rewrite of via is irrelevant to the files and condition of r.
-func (a *accessAudit) keepsMatch(r, via *compiledRoute) bool {
+func (a *accessAudit) keepsMatch(r, via *Route) bool {
 	if !via.rewrites() {
 		return true
 	}
-	keeps, known := a.keptMatches[[2]*compiledRoute{r, via}]
+	keeps, known := a.keptMatches[[2]*Route{r, via}]
 	if !known {
 		paths := pathsFor(via, []string{via.prefix + "/x"})
 		keeps = len(paths) > 0 && !slices.ContainsFunc(paths, func(path string) bool {
@@ -151,7 +152,7 @@ func (a *accessAudit) keepsMatch(r, via *compiledRoute) bool {
 			dir := rest[:strings.LastIndexByte(rest, '/')+1]
 			return rest == "" || !a.solver.IgnoresBeginning(segmentCondition(r), alias.From+dir, alias.To+dir)
 		})
-		a.keptMatches[[2]*compiledRoute{r, via}] = keeps
+		a.keptMatches[[2]*Route{r, via}] = keeps
 	}
 	return keeps
 }
@@ -188,7 +189,7 @@ type aliasExample struct {
 // aliasesOf returns the beginnings by which the paths of the entrance and of the protected requests
 // differ. It derives them from a few destinations that both routes may have.
 func (a *accessAudit) aliasesOf(q destinationQuery) (aliases []aliasExample) {
-	p, via, o := q.protected, q.guard.via, q.entrance.compiledRoute
+	p, via, o := q.protected, q.guard.via, q.entrance.Route
 	host := "example.com"
 	protectedPaths := samplePaths(p, via)
 	if req := a.sampleRequest(p, via); req != nil {
@@ -229,7 +230,7 @@ func aliasBetween(from, to string) when.Alias {
 }
 
 // pathsFor returns the paths that match the pattern of r's template, followed by its samples.
-func pathsFor(r *compiledRoute, paths []string) []string {
+func pathsFor(r *Route, paths []string) []string {
 	if r.template == nil {
 		return paths
 	}
@@ -238,7 +239,7 @@ func pathsFor(r *compiledRoute, paths []string) []string {
 }
 
 // sampleDestinations returns the destinations of pathsFor(r, paths).
-func sampleDestinations(r *compiledRoute, host string, paths []string) (all []destination) {
+func sampleDestinations(r *Route, host string, paths []string) (all []destination) {
 	for _, path := range pathsFor(r, paths) {
 		if d, ok := r.destinationOf(host, cmp.Or(path, "/"), ""); ok {
 			all = append(all, d)
@@ -248,8 +249,8 @@ func sampleDestinations(r *compiledRoute, host string, paths []string) (all []de
 }
 
 // sampleRequest returns a request that matches two routes, or nil.
-func (a *accessAudit) sampleRequest(r, via *compiledRoute) *when.Request {
-	req, known := a.samples[[2]*compiledRoute{r, via}]
+func (a *accessAudit) sampleRequest(r, via *Route) *when.Request {
+	req, known := a.samples[[2]*Route{r, via}]
 	if !known {
 		goals, hints := a.initialGoals(bypassQuery{kind: otherRules, protected: r, servedBy: via, otherHostOrPort: true, condition: when.All()})
 		hints["host"] = append(sampleHosts(r, via), "example.com")
@@ -257,13 +258,13 @@ func (a *accessAudit) sampleRequest(r, via *compiledRoute) *when.Request {
 		if req != nil && !strings.HasPrefix(req.Path, "/") {
 			req = nil
 		}
-		a.samples[[2]*compiledRoute{r, via}] = req
+		a.samples[[2]*Route{r, via}] = req
 	}
 	return req
 }
 
 // sampleHosts returns a host name for the first names or wildcards of each route.
-func sampleHosts(routes ...*compiledRoute) (hosts []string) {
+func sampleHosts(routes ...*Route) (hosts []string) {
 	for _, r := range routes {
 		for _, h := range r.hosts()[:min(len(r.Host), maxScannedHosts)] {
 			hosts = append(hosts, strings.Replace(h, "*", "www", 1))
@@ -275,7 +276,7 @@ func sampleHosts(routes ...*compiledRoute) (hosts []string) {
 // findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
 // router disagrees about either request, the search continues without the route that interferes.
 func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Verdict) {
-	p, via, o := q.protected, q.guard.via, q.entrance.compiledRoute
+	p, via, o := q.protected, q.guard.via, q.entrance.Route
 	goals, hints := a.initialGoals(bypassQuery{otherRules, o, o, q.listener, "", a.matchCondition(o), true})
 	var hosts []*when.Condition
 	for _, host := range hostsWithRulesOf(p, via) {
@@ -329,7 +330,7 @@ func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (
 
 // findProtectionObstacle reports whether the query's guard protects the destination of a request.
 // If not, it returns the route that is the cause, or nil.
-func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *compiledRoute, d destination) (_ *compiledRoute, isGuarded bool) {
+func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *Route, d destination) (_ *Route, isGuarded bool) {
 	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
 	found, access := a.table.findProtected(nil, search, req.Path, 0)
 	if found.via == q.guard.via && slices.Contains(found.appendGuards(nil, access), q.guard) {
@@ -341,22 +342,22 @@ func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Reque
 	if refusesPath(q.protected) && found.refusal != nil && found.refusal != q.protected {
 		return found.refusal, false
 	}
-	return access.first(func(r *compiledRoute) bool {
-		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || r.Farm != "" && r != found.via && r.Inherit != InheritAccess)
+	return access.first(func(r *Route) bool {
+		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r) || r.Farm != "" && r != found.via && r.Inherit != route.InheritAccess)
 	}), false
 }
 
 // avoidEntranceObstacle returns nil if the entrance serves a request without the guard's rule, and
 // otherwise a condition that excludes the cause.
 func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Request) *when.Condition {
-	o, ls := q.entrance.compiledRoute, a.route(req, q.listener)
-	routing, access := ls.split()
-	obstacle := routing.first(func(r *compiledRoute) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
+	o, ls := q.entrance.Route, a.route(req, q.listener)
+	routing, access := ls.Split()
+	obstacle := routing.first(func(r *Route) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
 	if obstacle == nil && !slices.Contains(routing, o) && o != a.table.originRoute {
 		return when.Any() // a route with path parameters, which matchCondition only approximates
 	}
 	if obstacle == nil {
-		obstacle = access.first(func(r *compiledRoute) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
+		obstacle = access.first(func(r *Route) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
 	}
 	if obstacle != nil && obstacle.isTerminal && isExceptionTo(o, obstacle, req.Host) {
 		return when.Not(a.blockedBy(obstacle, q.bypassQuery, req.Host))
@@ -374,23 +375,23 @@ func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Reques
 
 // isStoppedAtDestination reports whether the rules of a request's destination include rule or
 // refuse all clients. farm is the farm of the request's route, or a fallback.
-func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls matchedRoutes, rule *filter.Rule, farm string) bool {
-	routing, access := ls.split()
-	own := routing.terminal()
+func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls Matches, rule *filter.Rule, farm string) bool {
+	routing, access := ls.Split()
+	own := routing.Terminal()
 	if own == nil || own.Farm == "" {
 		return false
 	}
 	d, ok := own.destinationOf(req.Host, req.Path, "")
 	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
-	request := arrival{a.table, search, routing, access, target, d.query, true}
-	rules, err := request.appendRules(nil)
+	request := Arrival{a.table, search, routing, access, target, d.query, true}
+	rules, err := request.AppendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
-		farm != "" && !own.hasFarm(farm) && !request.mayFallBack(rules, farm, false)
+		farm != "" && !own.hasFarm(farm) && !request.MayFallBack(rules, farm, false)
 }
 
 // withQueryOf returns a copy of req that has the query of d, if r has set one.
-func withQueryOf(req *when.Request, r *compiledRoute, d destination) *when.Request {
+func withQueryOf(req *when.Request, r *Route, d destination) *when.Request {
 	rewritten := *req
 	if r.template != nil && d.query != "" {
 		fields := replacedQuery{RequestValues: req.Fields}
@@ -403,7 +404,7 @@ func withQueryOf(req *when.Request, r *compiledRoute, d destination) *when.Reque
 // replacedQuery has the headers and cookies of one request and the query of another.
 type replacedQuery struct {
 	when.RequestValues
-	query conditionRequest
+	query ConditionRequest
 }
 
 func (q *replacedQuery) AppendQuery(dst []string, name string) []string {

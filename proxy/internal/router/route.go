@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -18,11 +18,13 @@ import (
 	"backhand/proxy/internal/netset"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
-// compiledRoute is a compiled Route.
-type compiledRoute struct {
-	Route
+// Route is a compiled [route.Route]. Its When includes the regular expressions, and its Farm is the
+// first one of a split.
+type Route struct {
+	route.Route
 	label             string   // unique name for metrics and logs
 	prefix            string   // normalized by urlpath.Normal, without trailing slash
 	files             []string // normalized
@@ -52,7 +54,7 @@ type compiledRoute struct {
 }
 
 // compile validates the route and fills in its derived fields.
-func (r *compiledRoute) compile(newFarm farmFactory) (errs []error) {
+func (r *Route) compile(newFarm FarmFactory) (errs []error) {
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("route %s: %w", r.label, fmt.Errorf(format, args...)))
 	}
@@ -126,9 +128,9 @@ func (r *compiledRoute) compile(newFarm farmFactory) (errs []error) {
 }
 
 // compileRegex extends r.When and sets r.template.
-func (r *compiledRoute) compileRegex() (setting string, err error) {
+func (r *Route) compileRegex() (setting string, err error) {
 	regex := rewrite.RouteRegex{PathRegex: r.PathRegex, HostRegex: r.HostRegex, When: r.When, To: r.To}
-	if r.Redirect != RedirectHTTPS {
+	if r.Redirect != route.RedirectHTTPS {
 		regex.Redirect = r.Redirect
 	}
 	setting, err = regex.Compile()
@@ -137,13 +139,13 @@ func (r *compiledRoute) compileRegex() (setting string, err error) {
 }
 
 // compileRules compiles the condition, redirect and rules. The result may contain nil errors.
-func (r *compiledRoute) compileRules(newFarm farmFactory) []error {
+func (r *Route) compileRules(newFarm FarmFactory) []error {
 	var errWhen, errAnswer error
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
 	}
-	respondsItself := r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
-	if errAnswer = checkAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
+	respondsItself := r.Redirect != route.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
+	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
 	if r.hasBody() {
@@ -157,9 +159,9 @@ func (r *compiledRoute) compileRules(newFarm farmFactory) []error {
 	return append([]error{errWhen, errAnswer, r.Rate.Check()}, r.compileFilters("route "+r.label, newFarm)...)
 }
 
-func (r *compiledRoute) hasBody() bool { return r.Body != "" || r.ContentType != "" }
+func (r *Route) hasBody() bool { return r.Body != "" || r.ContentType != "" }
 
-func (r *compiledRoute) checkBody() error {
+func (r *Route) checkBody() error {
 	switch {
 	case r.Redirect != "" || r.Answer == 0 || r.Answer == 204 || r.Answer == 205:
 		return errors.New("a body needs an answer other than 204 and 205, and no redirect")
@@ -170,7 +172,7 @@ func (r *compiledRoute) checkBody() error {
 }
 
 // uniqueKeys returns one key per port, host and file pattern, for detecting duplicate routes.
-func (r *compiledRoute) uniqueKeys() []string {
+func (r *Route) uniqueKeys() []string {
 	files := r.Files
 	if len(files) == 0 {
 		files = []string{""}
@@ -194,20 +196,20 @@ func (r *compiledRoute) uniqueKeys() []string {
 }
 
 // hosts returns the route's normalized host names. "" matches any host.
-func (r *compiledRoute) hosts() []string { return r.hostNames }
+func (r *Route) hosts() []string { return r.hostNames }
 
 // hasFarm reports whether a farm is the route's own or one of its split.
-func (r *compiledRoute) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
+func (r *Route) hasFarm(farm string) bool { return slices.Contains(r.farms, farm) }
 
-func hasOwnChain(r *compiledRoute) bool {
-	return !r.isTerminal && r.Chain != nil && r.Inherit != InheritDefault
+func hasOwnChain(r *Route) bool {
+	return !r.isTerminal && r.Chain != nil && r.Inherit != route.InheritDefault
 }
 
 // matches reports whether the request matches the route's path, files and condition. A trailing
 // slash does not matter, and a file pattern may match any segment: "*.php" matches /index.php/news.
 // Path parameters are ignored ("/intern;a/x" is under /intern) unless the route has some. Matching
 // uses the client's path, before rewriting.
-func (r *compiledRoute) matches(s *routeSearch) bool {
+func (r *Route) matches(s *routeSearch) bool {
 	reqPath := s.pathNoParams
 	if r.matchesPathParams {
 		reqPath = s.path
@@ -226,7 +228,7 @@ func (r *compiledRoute) matches(s *routeSearch) bool {
 	return r.when.Holds(s.req)
 }
 
-func (r *compiledRoute) matchesFile(reading string) bool {
+func (r *Route) matchesFile(reading string) bool {
 	for segment := range strings.SplitSeq(reading, "/") {
 		for _, f := range r.files {
 			if ok, _ := path.Match(f, segment); ok { // the patterns were validated
@@ -237,8 +239,8 @@ func (r *compiledRoute) matchesFile(reading string) bool {
 	return false
 }
 
-// checkAnswer validates a Route.Answer value, where 0 means unset.
-func checkAnswer(status int, redirects bool) error {
+// CheckAnswer validates a Route.Answer value, where 0 means unset.
+func CheckAnswer(status int, redirects bool) error {
 	switch {
 	case status == 0:
 	case redirects && !slices.Contains([]int{301, 302, 303, 307, 308}, status):
@@ -254,7 +256,7 @@ func checkAnswer(status int, redirects bool) error {
 // takeNetworks removes the large parts of the allow and deny lists from a compiled route, because a
 // long request retains its routes across reloads. A list that is too long for the audit becomes
 // empty, but not nil.
-func (r *compiledRoute) takeNetworks() netset.Lists {
+func (r *Route) takeNetworks() netset.Lists {
 	sets := netset.Lists{Allowed: r.allowed, Denied: r.denied}
 	r.allowed, r.denied = nil, nil
 	for _, list := range []*[]netip.Prefix{&r.Allow, &r.Deny} {
@@ -267,12 +269,12 @@ func (r *compiledRoute) takeNetworks() netset.Lists {
 
 // deniesAccess reports whether the route's response is an access rule. That excludes a response for
 // all remaining requests, and a status such as 404 for a whole path.
-func deniesAccess(r *compiledRoute) bool {
+func deniesAccess(r *Route) bool {
 	return (r.Answer == 401 || r.Answer == 403) && !r.matchesAllPaths() || r.isDenyRule && r.Answer < 500
 }
 
 // Index returns the route's position in the configured list.
-func (r *compiledRoute) Index() int { return r.index }
+func (r *Route) Index() int { return r.index }
 
 // OwnCondition returns When as it was configured, without the regular expressions.
-func (r *compiledRoute) OwnCondition() string { return r.ownCondition }
+func (r *Route) OwnCondition() string { return r.ownCondition }

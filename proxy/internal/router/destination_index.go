@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"fmt"
@@ -19,8 +19,8 @@ import (
 type destinationIndex struct {
 	hasGuards     bool // some route restricts access
 	classes       map[literalKey][]*guardClass
-	lengths       [numLiteralKinds][]int              // of the texts in classes, sorted
-	guardsByRoute map[*compiledRoute][]*compiledRoute // the routes that restrict access, by each template they overlap
+	lengths       [numLiteralKinds][]int // of the texts in classes, sorted
+	guardsByRoute map[*Route][]*Route    // the routes that restrict access, by each template they overlap
 }
 
 // literal is text that some destinations have in common.
@@ -59,11 +59,11 @@ type guardClass struct {
 // guardGroup holds the rewriting routes whose requests may have to pass equal rules.
 type guardGroup struct {
 	rule *filter.Rule
-	vias []*compiledRoute
+	vias []*Route
 }
 
-func (rs *routeSet) indexDestinations() *destinationIndex {
-	ix := &destinationIndex{classes: map[literalKey][]*guardClass{}, guardsByRoute: map[*compiledRoute][]*compiledRoute{}}
+func (rs *Routes) indexDestinations() *destinationIndex {
+	ix := &destinationIndex{classes: map[literalKey][]*guardClass{}, guardsByRoute: map[*Route][]*Route{}}
 	guards := map[literalKey][]guard{}
 	add := func(l literal, g guard) {
 		for _, host := range commonHosts(g.route, g.via) {
@@ -73,7 +73,7 @@ func (rs *routeSet) indexDestinations() *destinationIndex {
 			}
 		}
 	}
-	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*compiledRoute).rewrites)
+	rarest, hasRewrites := rarestLiterals(rs.all), slices.ContainsFunc(rs.all, (*Route).rewrites)
 	for _, g := range rs.all {
 		kinds := guardKindsOf(g)
 		if kinds == nil {
@@ -117,7 +117,7 @@ func (rs *routeSet) indexDestinations() *destinationIndex {
 }
 
 // replacesPrefix reports whether the rewrite of r only exchanges its path for a directory.
-func replacesPrefix(r *compiledRoute) bool {
+func replacesPrefix(r *Route) bool {
 	rest, ok := strings.CutPrefix(r.PathRegex, "^"+regexp.QuoteMeta(r.prefix)+"/")
 	return r.template == nil ||
 		ok && slices.Contains([]string{"(.*)", "(.+)"}, strings.TrimSuffix(rest, "$")) && r.To == r.to+"/{path.1}"
@@ -126,7 +126,7 @@ func replacesPrefix(r *compiledRoute) bool {
 // targetHead returns the beginning of the protected destinations if g.via replaces a prefix.
 func (g guard) targetHead() string {
 	p, via := g.route, g.via
-	if len(p.prefix) <= len(via.prefix) || strings.ContainsAny(p.prefix+via.prefix, "%;") { // see route.matches
+	if len(p.prefix) <= len(via.prefix) || strings.ContainsAny(p.prefix+via.prefix, "%;") { // see Route.matches
 		return via.targetDir
 	}
 	return via.targetDir + p.prefix[len(via.prefix):]
@@ -134,8 +134,8 @@ func (g guard) targetHead() string {
 
 // rarestLiterals returns, for each route that rewrites with a template, the literal of its target
 // that it shares with the fewest others.
-func rarestLiterals(routes []*compiledRoute) map[*compiledRoute]literal {
-	all, counts := map[*compiledRoute][]literal{}, map[literal]int{}
+func rarestLiterals(routes []*Route) map[*Route]literal {
+	all, counts := map[*Route][]literal{}, map[literal]int{}
 	for _, r := range routes {
 		if r.template == nil || r.To == "" {
 			continue
@@ -153,7 +153,7 @@ func rarestLiterals(routes []*compiledRoute) map[*compiledRoute]literal {
 		}
 		all[r] = list
 	}
-	rarest := map[*compiledRoute]literal{}
+	rarest := map[*Route]literal{}
 	for r, list := range all {
 		rarest[r] = slices.MinFunc(list, func(a, b literal) int { return counts[a] - counts[b] })
 	}
@@ -163,7 +163,7 @@ func rarestLiterals(routes []*compiledRoute) map[*compiledRoute]literal {
 // classifyGuards sorts the guards of one literal into classes and groups.
 func classifyGuards(guards []guard) (classes []*guardClass) {
 	if first := guards[0]; !slices.ContainsFunc(guards, func(g guard) bool { return g.via != first.via }) {
-		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*compiledRoute{first.via}}}}}
+		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*Route{first.via}}}}}
 	}
 	type groupKey struct {
 		class    *guardClass
@@ -252,7 +252,7 @@ func (c *guardClass) mayProtect(s routeSearch, path string) bool {
 
 // search looks for each rule that passed lacks, with one route after another, until has reports
 // that the route's URL for the destination has the rule. rule is nil if the class is mixed.
-func (c *guardClass) search(passed []*filter.Rule, has func(via *compiledRoute, rule *filter.Rule) bool) {
+func (c *guardClass) search(passed []*filter.Rule, has func(via *Route, rule *filter.Rule) bool) {
 	for _, group := range c.groups {
 		if !c.isMixed && hasSameRule(passed, group.rule) {
 			continue

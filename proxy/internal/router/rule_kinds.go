@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -19,6 +19,7 @@ import (
 	"backhand/proxy/internal/filter/retry404"
 	"backhand/proxy/internal/filter/rewrite"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 // ruleKind is a kind of route rule.
@@ -36,10 +37,10 @@ type ruleKind struct {
 // Explain, Bypasses and AccessDigests are all derived from it.
 var ruleKinds = []ruleKind{
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
-		return redirect.HTTPS{Status: r.Answer}, r.Redirect == RedirectHTTPS
+		return redirect.HTTPS{Status: r.Answer}, r.Redirect == route.RedirectHTTPS
 	}},
 	{"answer", true, inheritedRoutes, func(r *ruleInput) (filter.Filter, bool) {
-		return r.compileAnswer(), deniesAccess(r.compiledRoute)
+		return r.compileAnswer(), deniesAccess(r.Route)
 	}},
 	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Deny{Networks: access.NewNetworks(r.index, r.Deny, r.denied)}, r.Deny != nil
@@ -72,7 +73,7 @@ var ruleKinds = []ruleKind{
 		return r.compileForwardAuth(r.ForwardAuth), true
 	}},
 	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
-		if r.Redirect == "" || r.Redirect == RedirectHTTPS || rewrite.IsTemplate(r.PathRegex, r.Redirect) {
+		if r.Redirect == "" || r.Redirect == route.RedirectHTTPS || rewrite.IsTemplate(r.PathRegex, r.Redirect) {
 			return redirect.Captures{Target: r.template, Prefix: r.prefix, Status: r.Answer}, r.template != nil && r.To == ""
 		}
 		url, err := redirect.Parse(r.Redirect, r.prefix, r.Answer)
@@ -150,14 +151,14 @@ var ruleKinds = []ruleKind{
 	}},
 }
 
-// farmFactory returns the farm to which a filter sends subrequests.
-type farmFactory = func(name string, chain *candidacy.Chain) filter.Farm
+// FarmFactory returns the farm to which a filter sends subrequests.
+type FarmFactory = func(name string, chain *candidacy.Chain) filter.Farm
 
 // ruleInput is a route whose rules are being compiled.
 type ruleInput struct {
-	*compiledRoute
-	responses ResponseRules // zero if the route has none
-	newFarm   farmFactory
+	*Route
+	responses route.ResponseRules // zero if the route has none
+	newFarm   FarmFactory
 	errs      []error
 }
 
@@ -170,7 +171,7 @@ func (r *ruleInput) compileAnswer() *access.Answer {
 }
 
 // compileForwardAuth returns the filter, which must not be used if it has recorded an error.
-func (r *ruleInput) compileForwardAuth(a *ForwardAuth) *forwardauth.Guard {
+func (r *ruleInput) compileForwardAuth(a *route.ForwardAuth) *forwardauth.Guard {
 	s := forwardauth.Settings{
 		Farm: r.newFarm(a.Farm, a.Chain), Host: a.Host, Target: a.Target,
 		CopyHeaders: a.CopyHeaders, Login: a.Login, Timeout: a.Timeout,
@@ -190,7 +191,7 @@ func (r *ruleInput) compileForwardAuth(a *ForwardAuth) *forwardauth.Guard {
 }
 
 // headerRules compiles the valid fields, and records the errors of the others.
-func (r *ruleInput) headerRules(fields []Field, response bool) (rules []header.Rule) {
+func (r *ruleInput) headerRules(fields []route.Field, response bool) (rules []header.Rule) {
 	for _, f := range fields {
 		if rule, err := header.Compile(header.Field(f), response); err != nil {
 			r.errs = append(r.errs, fmt.Errorf("header %q: %w", f.Name, err))
@@ -202,8 +203,8 @@ func (r *ruleInput) headerRules(fields []Field, response bool) (rules []header.R
 }
 
 // compileFilters sets r.rules. from names the route for Explain. The result may contain nil errors.
-func (r *compiledRoute) compileFilters(from string, newFarm farmFactory) []error {
-	in := ruleInput{compiledRoute: r, responses: *cmp.Or(r.Responses, &ResponseRules{}), newFarm: newFarm}
+func (r *Route) compileFilters(from string, newFarm FarmFactory) []error {
+	in := ruleInput{Route: r, responses: *cmp.Or(r.Responses, &route.ResponseRules{}), newFarm: newFarm}
 	r.rules = make([]*filter.Rule, len(ruleKinds))
 	for k, kind := range ruleKinds {
 		if f, isSet := kind.compile(&in); isSet {

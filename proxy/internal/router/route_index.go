@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"iter"
@@ -14,18 +14,18 @@ type pathIndex struct {
 	root pathNode
 	// unindexed are the routes whose prefix has parameters or an encoded separator. They match a
 	// different form of the path, so every lookup tests them.
-	unindexed []*compiledRoute
+	unindexed []*Route
 }
 
 // pathNode holds the routes of one prefix, in order of precedence.
 type pathNode struct {
 	parent            *pathNode
 	children          map[string]*pathNode // by the next segment
-	denyRules, others []*compiledRoute
+	denyRules, others []*Route
 }
 
 // add adds a route. Routes must be added in order of precedence.
-func (ix *pathIndex) add(r *compiledRoute) {
+func (ix *pathIndex) add(r *Route) {
 	if r.matchesPathParams || strings.Contains(r.prefix, "%2F") || strings.Contains(r.prefix, "%5C") {
 		ix.unindexed = append(ix.unindexed, r)
 		return
@@ -49,7 +49,7 @@ func (ix *pathIndex) add(r *compiledRoute) {
 
 // visit calls yield with each route that may match a path without parameters, in order of
 // precedence, until yield returns false.
-func (ix *pathIndex) visit(path string, yield func(*compiledRoute) bool) {
+func (ix *pathIndex) visit(path string, yield func(*Route) bool) {
 	longest := &ix.root
 	for rest := strings.TrimPrefix(path, "/"); rest != "" && longest.children != nil; {
 		var segment string
@@ -88,7 +88,7 @@ func (ix *pathIndex) visit(path string, yield func(*compiledRoute) bool) {
 
 // scopeIndex finds the routes that share hosts and paths with a route, without comparing all pairs.
 // Two scopes overlap if, for both host and path, one includes the other.
-type scopeIndex map[scopeKey][]*compiledRoute
+type scopeIndex map[scopeKey][]*Route
 
 // scopeKey stands for the routes with exactly this host and prefix, or with narrower ones.
 type scopeKey struct{ host, prefix scopePart }
@@ -99,7 +99,7 @@ type scopePart struct {
 }
 
 // newScopeIndex indexes the routes that can pass a request to a member.
-func newScopeIndex(routes []*compiledRoute) scopeIndex {
+func newScopeIndex(routes []*Route) scopeIndex {
 	ix := scopeIndex{}
 	for _, r := range routes {
 		if r.Farm != "" || !r.isTerminal {
@@ -111,20 +111,20 @@ func newScopeIndex(routes []*compiledRoute) scopeIndex {
 
 // overlapping returns the indexed routes, other than r, that overlap r on any port. They are in
 // their configured order.
-func (ix scopeIndex) overlapping(r *compiledRoute) (found []*compiledRoute) {
+func (ix scopeIndex) overlapping(r *Route) (found []*Route) {
 	seen := map[scopeKey]bool{}
 	r.visitScopes(false, func(k scopeKey) {
 		if !seen[k] {
 			seen[k], found = true, append(found, ix[k]...)
 		}
 	})
-	slices.SortFunc(found, func(a, b *compiledRoute) int { return a.index - b.index })
-	return slices.DeleteFunc(slices.Compact(found), func(o *compiledRoute) bool { return o == r || !overlapOnAnyPort(r, o) })
+	slices.SortFunc(found, func(a, b *Route) int { return a.index - b.index })
+	return slices.DeleteFunc(slices.Compact(found), func(o *Route) bool { return o == r || !overlapOnAnyPort(r, o) })
 }
 
 // visitScopes visits the keys under which r is stored or, if store is false, those under which the
 // routes that overlap r are stored.
-func (r *compiledRoute) visitScopes(store bool, visit func(scopeKey)) {
+func (r *Route) visitScopes(store bool, visit func(scopeKey)) {
 	parts := func(own string, wider []string) []scopePart {
 		all := []scopePart{{own, false}}
 		if !store {

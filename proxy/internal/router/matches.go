@@ -1,4 +1,4 @@
-package proxy
+package router
 
 import (
 	"cmp"
@@ -6,42 +6,43 @@ import (
 	"slices"
 
 	"backhand/proxy/internal/filter"
+	"backhand/proxy/route"
 )
 
-// matchedRoutes are the routes that match a request, most specific first, up to the terminal one.
-// If that one inherits, the routes that it inherits from follow; see split.
-type matchedRoutes []*compiledRoute
+// Matches are the routes that match a request, most specific first, up to the terminal one.
+// If that one inherits, the routes that it inherits from follow; see Split.
+type Matches []*Route
 
-// split returns the routes that determine the request's farm and settings, and the routes whose
+// Split returns the routes that determine the request's farm and settings, and the routes whose
 // access rules apply.
-func (ls matchedRoutes) split() (routing, access matchedRoutes) {
+func (ls Matches) Split() (routing, access Matches) {
 	routing, access = ls, ls
 	for i, r := range slices.Backward(ls) {
 		if r.isTerminal {
 			routing = ls[:i+1]
 		}
-		if r.Inherit == InheritNothing {
+		if r.Inherit == route.InheritNothing {
 			access = ls[:i+1]
 		}
 	}
 	return routing, access
 }
 
-// terminal returns the route that decides the destination, or nil.
-func (ls matchedRoutes) terminal() *compiledRoute {
+// Terminal returns the route that decides the destination, or nil.
+func (ls Matches) Terminal() *Route {
 	if n := len(ls); n > 0 && ls[n-1].isTerminal {
 		return ls[n-1]
 	}
 	return nil
 }
 
-// servingLabel returns the label under which a request is logged and counted: the terminal route's,
+// ServingLabel returns the label under which a request is logged and counted: the terminal route's,
 // unless another route only names the request or has the chain that chooses its member.
-func (ls matchedRoutes) servingLabel() string {
+func (ls Matches) ServingLabel() string {
 	if len(ls) > 0 && ls[0].isTerminal {
 		return ls[0].label
 	}
-	r, terminal := ls.first(func(r *compiledRoute) bool { return r.isLabel }), ls.terminal()
+	r, terminal := ls.first(func(r *Route) bool { return r.isLabel }), ls.Terminal()
 	if r == nil && terminal != nil && terminal.Farm != "" {
 		r = ls.ChainOverride()
 	}
@@ -51,9 +52,9 @@ func (ls matchedRoutes) servingLabel() string {
 	return r.label
 }
 
-// rejectingLabel returns the label of the route that has the rule, if that route only adds rules.
+// RejectingLabel returns the label of the route that has the rule, if that route only adds rules.
 // A request that the rule answers is reported under that label, so that operators find the rule.
-func (ls matchedRoutes) rejectingLabel(rule *filter.Rule) string {
+func (ls Matches) RejectingLabel(rule *filter.Rule) string {
 	for _, r := range ls {
 		if !r.isTerminal && slices.Contains(r.rules, rule) {
 			return r.label
@@ -63,24 +64,24 @@ func (ls matchedRoutes) rejectingLabel(rule *filter.Rule) string {
 }
 
 // HasRules reports whether the routes do more than name a farm and a target path.
-func (ls matchedRoutes) HasRules() bool {
+func (ls Matches) HasRules() bool {
 	return len(ls) > 0 && ls[0].hasRules // otherwise it is the only one
 }
 
 // ChainOverride returns the route whose chain replaces that of the terminal route, or nil.
-func (ls matchedRoutes) ChainOverride() *compiledRoute { return ls.narrowest(hasOwnChain) }
+func (ls Matches) ChainOverride() *Route { return ls.narrowest(hasOwnChain) }
 
 // NamesPort reports whether a route names the request's port, which exempts the request from its
 // listener's redirect to HTTPS.
-func (ls matchedRoutes) NamesPort() bool { return len(ls) > 0 && len(ls[0].Listen) > 0 }
+func (ls Matches) NamesPort() bool { return len(ls) > 0 && len(ls[0].Listen) > 0 }
 
 // NamesHost reports whether a route lists the normalized host name itself, not just a wildcard.
-func (ls matchedRoutes) NamesHost(host string) bool {
-	return ls.first(func(r *compiledRoute) bool { return slices.Contains(r.hosts(), host) }) != nil
+func (ls Matches) NamesHost(host string) bool {
+	return ls.first(func(r *Route) bool { return slices.Contains(r.hosts(), host) }) != nil
 }
 
 // first returns the first route that satisfies has, or nil.
-func (ls matchedRoutes) first(has func(*compiledRoute) bool) *compiledRoute {
+func (ls Matches) first(has func(*Route) bool) *Route {
 	if i := slices.IndexFunc(ls, has); i >= 0 {
 		return ls[i]
 	}
@@ -91,9 +92,9 @@ func (ls matchedRoutes) first(has func(*compiledRoute) bool) *compiledRoute {
 // replaces a rule, so that a rule for a whole port or host cannot open a protected path. A route
 // that inherits explicitly, or whose response is passed over, replaces only the rules of routes
 // that include all of its paths.
-func (ls matchedRoutes) inEffect(has func(*compiledRoute) bool) iter.Seq[*compiledRoute] {
-	return func(yield func(*compiledRoute) bool) {
-		var before *compiledRoute
+func (ls Matches) inEffect(has func(*Route) bool) iter.Seq[*Route] {
+	return func(yield func(*Route) bool) {
+		var before *Route
 		for _, r := range ls {
 			if !has(r) || before != nil && compareNarrowness(before, r) > 0 &&
 				(!before.keepsUnrelatedRules() || withinPaths(before, r)) {
@@ -107,12 +108,12 @@ func (ls matchedRoutes) inEffect(has func(*compiledRoute) bool) iter.Seq[*compil
 	}
 }
 
-func (r *compiledRoute) keepsUnrelatedRules() bool {
-	return r.Inherit == InheritAccess || r.isTerminal && r.Farm == ""
+func (r *Route) keepsUnrelatedRules() bool {
+	return r.Inherit == route.InheritAccess || r.isTerminal && r.Farm == ""
 }
 
 // narrowest returns the first route with the narrowest paths that satisfies has, or nil.
-func (ls matchedRoutes) narrowest(has func(*compiledRoute) bool) (found *compiledRoute) {
+func (ls Matches) narrowest(has func(*Route) bool) (found *Route) {
 	for _, r := range ls {
 		if has(r) && (found == nil || compareNarrowness(r, found) > 0) {
 			found = r

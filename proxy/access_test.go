@@ -1,0 +1,105 @@
+package proxy
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"backhand/gossip/node"
+)
+
+func TestInheritedAccessRules(t *testing.T) {
+	const office, visitor, banned = "192.0.2.1", "198.51.100.1", "192.0.2.66"
+	inLab(t, func(t *testing.T, l *lab) {
+		inherit, open := Rules{Inherit: InheritAccess}, Rules{Inherit: InheritNothing}
+		l.withHop(l.ruledSite(
+			Route{Farm: "web", To: "/root", Rules: Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
+			Route{Path: "/released", Farm: "web"},
+			Route{Path: "/cart", Farm: "web", Rules: inherit},
+			Route{Path: "/cart/api", Farm: "web", Rules: inherit},
+			Route{Path: "/partners", Farm: "web", Rules: Rules{Inherit: InheritAccess, Allow: networks("0.0.0.0/0")}},
+			Route{Path: "/health", Rules: open},
+			Route{Path: "/health/db", Farm: "web", Rules: inherit},
+			Route{Files: []string{"*.sql"}, Rules: Rules{Allow: networks(office + "/32")}},
+			Route{Path: "/private", Answer: 403},
+			Route{Path: "/private", When: `query("canary") != ""`, Farm: "web", Rules: inherit},
+			Route{Path: "/old", Answer: 410},
+			Route{Path: "/old/kept", Farm: "web", Rules: inherit},
+		), echo)
+		for _, tc := range []struct{ from, target, want string }{
+			{visitor, "/released", "200"},
+			{visitor, "/cart", "403"},
+			{office, "/cart", "200 GET /cart"},
+			{banned, "/cart", "403"},
+			{visitor, "/cart/api", "403"},
+			{visitor, "/partners", "200"},
+			{banned, "/partners", "403"},
+			{"64:ff9b::" + banned, "/partners", "403 Access from this address is denied"},
+			{visitor, "/health", "200 GET /root/health"},
+			{visitor, "/health/db", "200"},
+			{visitor, "/partners/dump.sql", "403"},
+			{office, "/partners/dump.sql", "200"},
+			{office, "/private?canary=1", "403"},
+			{visitor, "/old/kept", "403"},
+			{office, "/old/kept", "200"},
+		} {
+			r := l.secure(tc.from, tc.target)
+			status, body, _ := strings.Cut(tc.want, " ")
+			if fmt.Sprint(r.StatusCode) != status || !strings.Contains(r.body, body) {
+				t.Errorf("%s from %s: %d %s, want %s", tc.target, tc.from, r.StatusCode, r.body, tc.want)
+			}
+		}
+	})
+}
+
+func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		const member = "10.0.0.2:80"
+		l.addNode("front", frontAddr)
+		l.addNode("a", member, "web")
+		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
+		site := l.ruledSite()
+		site.Origins, site.Listeners[0].NoClients = []*Origin{origin("web", "127.0.0.1:8080")}, true
+		l.agent("a", member, site)
+		l.agent("front", frontAddr, l.ruledSite(Route{Farm: "web"}))
+		if r := l.get("/admin"); r.StatusCode != 200 {
+			t.Errorf("through the front: %d %s", r.StatusCode, r.body)
+		}
+		forged := "Backhand-Hop: v1 " + strings.Repeat("1", 32) + " web 10.0.0.9 https"
+		for _, tc := range []struct {
+			from, request string
+			want          int
+		}{
+			{clientAddr, request("GET", "/admin"), 403},
+			{tlsProxy, request("GET", "/admin", "X-Forwarded-For: 10.0.0.1"), 403},
+			{clientAddr, request("GET", "/admin", forged), 421},
+			{clientAddr, request("GET", "/admin", "Backhand-Hop: channel"), 421},
+			{clientAddr, request("GET", "/backhand/../admin"), 400},
+			{clientAddr, request("GET", "/backhand/"), 200},
+		} {
+			if r := l.sendTo(member, tc.from, tc.request); r.StatusCode != tc.want {
+				t.Errorf("%q: %d, want %d", tc.request, r.StatusCode, tc.want)
+			}
+		}
+	})
+}
+
+func siteWith(t rapid.TB, hasOrigin bool, list ...Route) *Site {
+	routes, err := NewRoutes(list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &Site{Routes: routes, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
+	if hasOrigin {
+		s.Origins = []*Origin{origin("web", "127.0.0.1:8080")}
+	}
+	return s
+}
+
+func explainerOf(s *Site) func(Question) Explanation {
+	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
+	return New(Config{Snapshot: func() *node.Snapshot { return snap }}, s).Explain
+}
