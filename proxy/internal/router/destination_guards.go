@@ -266,8 +266,12 @@ func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 	return rules, err
 }
 
-// rulesOfURL returns the access rules of a path that leads to the request's farm. via rewrites the
-// path to the target, or is nil for the target itself. All interpretations must agree.
+// rulesOfURL returns the access rules that a client would meet if it requested path on the
+// arrival's host and port. path is another URL for the arrival's target: either the target itself,
+// and via is nil, or a path that the route via rewrites to the target.
+//
+// There are no rules if path goes to none of the arrival's farms, because it then names a different
+// resource. It is an error if the rules depend on how a member interprets path.
 func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, error) {
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
