@@ -65,7 +65,24 @@ type Rule struct {
 	Setting string // the name in the configuration file
 	From    string // "route" and its label, "listen", "status" or "proxy"
 	Access  bool   // it is an access rule
+	Traits  Traits
 }
+
+// Traits are the properties of a kind of rule that the router reasons about, as a bit set.
+type Traits uint8
+
+// The traits of a rule.
+const (
+	FixedResponse  Traits = 1 << iota // it answers every request itself
+	CountsRequests                    // passing an equal rule is no substitute for it
+	KnownClients                      // it refuses every unknown client
+	AllowList                         // it admits the networks in its route's Allow
+	NeedsHTTPS                        // it refuses or redirects requests with the scheme http
+	NeedsTLS                          // it refuses requests unless TLS ends at this agent
+)
+
+// Has reports whether the rule, which may be nil, has the trait.
+func (r *Rule) Has(t Traits) bool { return r != nil && r.Traits&t != 0 }
 
 // Response is a response whose headers are about to be sent.
 type Response struct {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/redirect"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
 	"backhand/proxy/route"
@@ -111,7 +110,7 @@ func replacesRoute(r, p *Route) bool {
 
 // isForKnownClients reports whether a rule, which may be nil, refuses every unknown client.
 func isForKnownClients(rule *filter.Rule) bool {
-	return rule != nil && rule.Access && !slices.Contains([]string{"answer", "deny", "rate"}, rule.Setting)
+	return rule.Has(filter.KnownClients)
 }
 
 func admitsKnownClients(r *Route) bool {
@@ -347,8 +346,7 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, verdict wh
 
 // needsTLS reports whether a rule refuses or redirects the request because it lacks TLS.
 func needsTLS(rule *filter.Rule, req *when.Request, l Listener) bool {
-	_, isRedirect := rule.Filter.(redirect.HTTPS)
-	return rule.Setting == "client_cert" && !l.TLS || (isRedirect || rule.Setting == "users") && req.Scheme == "http"
+	return rule.Has(filter.NeedsTLS) && !l.TLS || rule.Has(filter.NeedsHTTPS) && req.Scheme == "http"
 }
 
 // avoidPlainHTTP returns nil if a request can pass its routes with its scheme and listener, and
@@ -480,7 +478,7 @@ func samplePaths(a, b *Route) []string {
 
 // clientOutside returns the condition that a short allow list of p does not admit the client.
 func clientOutside(k auditKind, p *Route) *when.Condition {
-	if k.inheritable() && ruleKinds[k].setting == "allow" && len(p.Allow) > 0 && len(p.Allow) <= maxSolvedNetworks {
+	if k.inheritable() && p.rules[k].Has(filter.AllowList) && len(p.Allow) > 0 && len(p.Allow) <= maxSolvedNetworks {
 		return when.Not(when.ClientIn(p.Allow))
 	}
 	return when.All()

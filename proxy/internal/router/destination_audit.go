@@ -385,7 +385,7 @@ func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls M
 	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
 	request := Arrival{a.table, search, routing, access, target, d.query, true}
 	rules, err := request.AppendRules(nil)
-	stops := func(r *filter.Rule) bool { return r == rule || r.Setting == "answer" || needsTLS(r, req, l) }
+	stops := func(r *filter.Rule) bool { return r == rule || r.Has(filter.FixedResponse) || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
 		farm != "" && !own.hasFarm(farm) && !request.MayFallBack(rules, farm, false)
 }

@@ -26,7 +26,7 @@ func (r *Route) ChecksDestination() bool {
 // isSameRule reports whether a request that has passed one rule need not pass the other. Each rate
 // limit counts for itself.
 func isSameRule(a, b *filter.Rule) bool {
-	if a == b || a.Setting != b.Setting || a.Setting == "rate" {
+	if a == b || a.Setting != b.Setting || a.Has(filter.CountsRequests) {
 		return a == b
 	}
 	x, isGuard := a.Filter.(filter.Guard)
@@ -54,7 +54,7 @@ func hidesPath(r *Route) bool { return refusesPath(r) && !deniesAccess(r) }
 // guardKindsOf returns the kinds of r's rules that protect a destination.
 func guardKindsOf(r *Route) []auditKind {
 	if hidesPath(r) {
-		isAnswer := func(rule *filter.Rule) bool { return rule != nil && rule.Setting == "answer" }
+		isAnswer := func(rule *filter.Rule) bool { return rule.Has(filter.FixedResponse) }
 		return []auditKind{auditKind(slices.IndexFunc(r.rules, isAnswer))}
 	}
 	if kinds := slices.DeleteFunc(auditKindsOf(r), func(k auditKind) bool { return k == otherRules }); len(kinds) > 0 {

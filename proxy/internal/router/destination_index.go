@@ -184,7 +184,7 @@ func classifyGuards(guards []guard) (classes []*guardClass) {
 			classes = append(classes, byTraits[traits])
 		}
 		key := groupKey{class: byTraits[traits], identity: g.rule().Filter.(filter.Guard).Identity()}
-		if g.rule().Setting == "rate" {
+		if g.rule().Has(filter.CountsRequests) {
 			key.rate = g.rule()
 		}
 		if groups[key] == nil {

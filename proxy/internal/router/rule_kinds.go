@@ -29,6 +29,7 @@ type ruleKind struct {
 	// paths, and it is part of the access digest. Its filter must be a filter.Guard.
 	access  bool
 	combine combination
+	traits  filter.Traits
 	// compile returns a route's filter, and whether the route has the setting.
 	compile func(r *ruleInput) (filter.Filter, bool)
 }
@@ -36,43 +37,43 @@ type ruleKind struct {
 // ruleKinds lists the kinds of rules, at most 64, in order of execution. The rules of a request,
 // Explain, Bypasses and AccessDigests are all derived from it.
 var ruleKinds = []ruleKind{
-	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"redirect", false, firstRoute, filter.NeedsHTTPS, func(r *ruleInput) (filter.Filter, bool) {
 		return redirect.HTTPS{Status: r.Answer}, r.Redirect == route.RedirectHTTPS
 	}},
-	{"answer", true, inheritedRoutes, func(r *ruleInput) (filter.Filter, bool) {
+	{"answer", true, inheritedRoutes, filter.FixedResponse, func(r *ruleInput) (filter.Filter, bool) {
 		return r.compileAnswer(), deniesAccess(r.Route)
 	}},
-	{"deny", true, allRoutes, func(r *ruleInput) (filter.Filter, bool) {
+	{"deny", true, allRoutes, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Deny{Networks: access.NewNetworks(r.index, r.Deny, r.denied)}, r.Deny != nil
 	}},
-	{"allow", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"allow", true, routesInEffect, filter.KnownClients | filter.AllowList, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Allow{Networks: access.NewNetworks(r.index, r.Allow, r.allowed)}, r.Allow != nil
 	}},
-	{"client_cert", true, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"client_cert", true, firstRoute, filter.KnownClients | filter.NeedsTLS, func(r *ruleInput) (filter.Filter, bool) {
 		return access.ClientCert{}, r.ClientCert
 	}},
 	// Limits by address, by header or cookie, and by user are separate kinds, so that a key that
 	// clients can invent never replaces a limit by address.
-	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"rate", true, routesInEffect, filter.CountsRequests, func(r *ruleInput) (filter.Filter, bool) {
 		return r.compileRate(access.ByAddress)
 	}},
-	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"rate", true, routesInEffect, filter.CountsRequests, func(r *ruleInput) (filter.Filter, bool) {
 		return r.compileRate(access.ByHeader, access.ByCookie)
 	}},
-	{"rate", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"rate", true, routesInEffect, filter.CountsRequests, func(r *ruleInput) (filter.Filter, bool) {
 		return r.compileRate(access.ByUser)
 	}},
 	// The rate limits precede the password check, to bound guessing.
-	{"users", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"users", true, routesInEffect, filter.KnownClients | filter.NeedsHTTPS, func(r *ruleInput) (filter.Filter, bool) {
 		return access.Users(r.Users), r.Users != ""
 	}},
-	{"forward_auth", true, routesInEffect, func(r *ruleInput) (filter.Filter, bool) {
+	{"forward_auth", true, routesInEffect, filter.KnownClients, func(r *ruleInput) (filter.Filter, bool) {
 		if r.ForwardAuth == nil {
 			return nil, false
 		}
 		return r.compileForwardAuth(r.ForwardAuth), true
 	}},
-	{"redirect", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"redirect", false, firstRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		if r.Redirect == "" || r.Redirect == route.RedirectHTTPS || rewrite.IsTemplate(r.PathRegex, r.Redirect) {
 			return redirect.Captures{Target: r.template, Prefix: r.prefix, Status: r.Answer}, r.template != nil && r.To == ""
 		}
@@ -80,35 +81,35 @@ var ruleKinds = []ruleKind{
 		r.errs = append(r.errs, err)
 		return url, true
 	}},
-	{"answer", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"answer", false, firstRoute, filter.FixedResponse, func(r *ruleInput) (filter.Filter, bool) {
 		return r.compileAnswer(), r.Answer != 0 && r.Redirect == ""
 	}},
-	{"max_body", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"max_body", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.MaxBody(r.MaxBody), r.MaxBody != 0
 	}},
-	{"response_head", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"response_head", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.ResponseHead(r.ResponseHead), r.ResponseHead != 0
 	}},
-	{"buffer", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"buffer", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Buffer(r.Buffer), r.Buffer != ""
 	}},
 	// hold precedes retry_404, so that a request that has waited can be repeated too.
-	{"hold", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"hold", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return hold.Timeout(r.Hold), r.Hold != 0
 	}},
-	{"retry_404", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"retry_404", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return retry404.Enabled(r.Retry404 != nil && *r.Retry404), r.Retry404 != nil
 	}},
-	{"request_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
+	{"request_headers", false, allRoutesReversed, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Request(r.headerRules(r.RequestFields, false)), len(r.RequestFields) > 0
 	}},
-	{"to", false, firstRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"to", false, firstRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		if r.template != nil {
 			return rewrite.Captures{Target: r.template, Prefix: r.prefix}, r.To != ""
 		}
 		return rewrite.Prefix{From: r.prefix, To: r.To}, r.To != ""
 	}},
-	{"rewrite_location", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"rewrite_location", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		mode := rewrite.Location(r.RewriteLocation)
 		switch mode {
 		case "", rewrite.LocationAuto, rewrite.LocationOff, rewrite.LocationAlways:
@@ -117,10 +118,10 @@ var ruleKinds = []ruleKind{
 		}
 		return mode, mode != ""
 	}},
-	{"response_headers", false, allRoutesReversed, func(r *ruleInput) (filter.Filter, bool) {
+	{"response_headers", false, allRoutesReversed, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return header.Response(r.headerRules(r.ResponseFields, true)), len(r.ResponseFields) > 0
 	}},
-	{"error_pages", false, allByNarrowness, func(r *ruleInput) (filter.Filter, bool) {
+	{"error_pages", false, allByNarrowness, 0, func(r *ruleInput) (filter.Filter, bool) {
 		byKey := errorpages.Pages{}
 		for key, page := range r.responses.ErrorPages {
 			if byKey[key] = nil; page != nil {
@@ -129,7 +130,7 @@ var ruleKinds = []ruleKind{
 		}
 		return byKey, r.responses.ErrorPages != nil
 	}},
-	{"intercept_errors", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"intercept_errors", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		intercept := r.responses.InterceptErrors
 		if intercept == nil || !*intercept {
 			return errorpages.Intercept{}, intercept != nil
@@ -140,13 +141,13 @@ var ruleKinds = []ruleKind{
 		return errorpages.Intercept{"5xx"}, true
 	}},
 	// The header rules precede compression, so that they can prevent it and cannot remove its Vary.
-	{"compress", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"compress", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return compress.Codings(r.responses.Compress), r.responses.Compress != nil
 	}},
-	{"compress_types", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"compress_types", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return compress.Types(r.responses.CompressTypes), r.responses.CompressTypes != nil
 	}},
-	{"compress_min_size", false, narrowestRoute, func(r *ruleInput) (filter.Filter, bool) {
+	{"compress_min_size", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return compress.MinSize(r.responses.CompressMinSize), r.responses.CompressMinSize != 0
 	}},
 }
@@ -208,7 +209,7 @@ func (r *Route) compileFilters(from string, newFarm FarmFactory) []error {
 	r.rules = make([]*filter.Rule, len(ruleKinds))
 	for k, kind := range ruleKinds {
 		if f, isSet := kind.compile(&in); isSet {
-			r.rules[k] = &filter.Rule{Filter: f, Setting: kind.setting, From: from, Access: kind.access}
+			r.rules[k] = &filter.Rule{Filter: f, Setting: kind.setting, From: from, Access: kind.access, Traits: kind.traits}
 			r.kinds |= 1 << k
 		}
 	}

@@ -77,7 +77,7 @@ func TestNewKindIsAppliedAndAudited(t *testing.T) {
 	before, kinds := unrelated(), ruleKinds
 	t.Cleanup(func() { ruleKinds = kinds })
 	ruleKinds = slices.Insert(slices.Clone(ruleKinds), 1, ruleKind{
-		"ticket", true, routesInEffect,
+		"ticket", true, routesInEffect, filter.KnownClients,
 		func(r *ruleInput) (filter.Filter, bool) { return access.ClientCert{}, r.Name == "tickets" },
 	})
 	table := tableWith(t, tickets, web)
