@@ -45,7 +45,7 @@ func refusesAllClients(cfg *config.Config, usersBroken bool) bool {
 	usesOrigin := len(cfg.Serve) == 1 || slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Default })
 	for i := range cfg.Route {
 		r := &cfg.Route[i]
-		responds := r.Redirect != proxy.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
+		responds := r.ProxyRoute().Responds()
 		switch {
 		case forwardsRequests(r), !responds && r.Inherit == proxy.InheritNothing:
 			forwarding = append(forwarding, r)

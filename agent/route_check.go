@@ -34,9 +34,7 @@ func forwardsRequests(r *config.Route) bool {
 	return slices.ContainsFunc(routeFarms(r), func(farm string) bool { return !isAuthFarm(r, farm) })
 }
 
-func isConditional(r *config.Route) bool {
-	return r.When != "" || r.PathRegex != "" || r.HostRegex != ""
-}
+func isConditional(r *config.Route) bool { return r.ProxyRoute().IsConditional() }
 
 // isCatchAll reports whether r matches every request to its ports.
 func isCatchAll(r *config.Route) bool {

@@ -440,7 +440,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 		p.Wrong(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
 	}
 	if s.Has(farmKey(s)) {
-		if r.respondsDirectly() {
+		if r.ProxyRoute().Responds() {
 			p.Wrong(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
 				"which send no request to a member: remove one", farmKey(s))
 		}
@@ -453,13 +453,13 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	s.Get("to")
 	s.Get("split")
 	for _, key := range balancingKeys {
-		if s.Has(key) && (key != "chain" || r.respondsDirectly()) {
+		if s.Has(key) && (key != "chain" || r.ProxyRoute().Responds()) {
 			p.Wrong(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
 				"add farm and inherit = true, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404"} {
-		if s.Has(key) && r.respondsDirectly() {
+		if s.Has(key) && r.ProxyRoute().Responds() {
 			p.Odd(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
 		}
@@ -470,11 +470,6 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 // balancingKeys are the route settings that control member selection and retries.
 var balancingKeys = []string{"chain", "when_empty", "retry_on", "error_on", "hedge"}
 
-// respondsDirectly reports whether the route handles all its requests without a member.
-func (r Route) respondsDirectly() bool {
-	return r.Redirect != proxy.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
-}
-
 func (r Route) label() string { return r.ProxyRoute().Label() }
 
 // nameRoutes ensures that every route has a distinct label in logs and metrics.
@@ -482,7 +477,7 @@ func (p *parser) nameRoutes() {
 	conditions, named := map[string]int{}, map[string]int{}
 	for i := range p.cfg.Route {
 		r := &p.cfg.Route[i]
-		if label := r.label(); r.Name == "" && r.isConditional() {
+		if label := r.label(); r.Name == "" && r.ProxyRoute().IsConditional() {
 			conditions[label]++
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
 		}
@@ -564,7 +559,7 @@ func hasPathPrefix(path, prefix string) bool {
 // warnRedirectLoop warns about a redirect to a path that the same route matches again.
 func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
-	if strings.HasPrefix(to, "/") && !r.isConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
+	if strings.HasPrefix(to, "/") && !r.ProxyRoute().IsConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
 		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !p.hasLongerRoute(to, r.Path) {
 		p.Odd(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",

@@ -56,6 +56,3 @@ func (r *Route) unmatchablePathRegex() string {
 	}
 	return ""
 }
-
-// isConditional reports whether the route has a condition or a regular expression.
-func (r *Route) isConditional() bool { return r.When != "" || r.PathRegex != "" || r.HostRegex != "" }

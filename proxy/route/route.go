@@ -71,6 +71,16 @@ type Route struct {
 // others.
 const RedirectHTTPS = "https"
 
+// Responds reports whether the route answers all its requests itself, with a redirect or a fixed
+// response. [RedirectHTTPS] does not count, because it passes https requests on.
+func (r Route) Responds() bool {
+	return r.Redirect != RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
+}
+
+// IsConditional reports whether the route has a condition or a regular expression. Such routes are
+// tried in list order if they have equal precedence otherwise.
+func (r Route) IsConditional() bool { return r.When != "" || r.PathRegex != "" || r.HostRegex != "" }
+
 // Label returns the route's name for metrics, logs and pages: Name, or else its hosts, path,
 // patterns and ports. It omits the condition, which may contain a secret.
 func (r Route) Label() string {

@@ -144,14 +144,13 @@ func (r *Route) compileRules(newFarm FarmFactory) []error {
 	if r.When != "" {
 		r.when, errWhen = when.Compile(r.When)
 	}
-	respondsItself := r.Redirect != route.RedirectHTTPS && (r.Redirect != "" || r.Answer != 0)
-	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); respondsItself && r.Farm != "" {
+	if errAnswer = CheckAnswer(r.Answer, r.Redirect != ""); r.Responds() && r.Farm != "" {
 		errAnswer = fmt.Errorf("farm %q cannot be combined with answer or redirect", r.Farm)
 	}
 	if r.hasBody() {
 		errAnswer = cmp.Or(errAnswer, r.checkBody())
 	}
-	r.isTerminal = respondsItself || r.Farm != ""
+	r.isTerminal = r.Responds() || r.Farm != ""
 	r.isDenyRule = r.Answer >= 400 && (r.When != "" || len(r.Files) > 0)
 	r.hasRules = r.Redirect != "" || r.Answer != 0 || !r.Rules.IsZero()
 	r.isLabel = !r.hasRules && !r.isTerminal && r.Name != ""
