@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/gossip/node"
 	"backhand/proxy"
 )
 
@@ -43,7 +42,7 @@ func (p *parser) checkAccess() {
 			return
 		}
 	}
-	site, err := p.routingSite()
+	site, err := p.auditedSite()
 	if err != nil {
 		p.Wrong(1, "%v", err)
 		return
@@ -70,38 +69,6 @@ func (p *parser) checkAccess() {
 	if !p.cfg.Proxy.NoCompareAccess {
 		p.cfg.Access.Digests = site.AccessDigests()
 	}
-}
-
-// routingSite returns a site with the settings that determine where a request goes.
-func (p *parser) routingSite() (*proxy.Site, error) {
-	var list []proxy.Route
-	for _, r := range p.cfg.Route {
-		list = append(list, r.ProxyRoute())
-	}
-	routes, err := proxy.NewRoutes(list)
-	site := &proxy.Site{Routes: routes, StatusPath: p.cfg.Status.Path, Trusted: p.cfg.Proxy.TrustedProxies}
-	for _, l := range p.listeners {
-		site.Listeners = append(site.Listeners, proxy.Listener{
-			Port: l.port, TLS: l.usesTLS(), BehindTLS: l.conf.BehindTLS, ToHTTPS: l.conf.ToHTTPS,
-			NoClients: l.conf.NoClients,
-		})
-	}
-	for _, s := range p.cfg.Serve {
-		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, Default: s.Default})
-	}
-	site.Fallbacks = map[string][]string{}
-	for _, f := range p.cfg.Farm {
-		all := []node.Forward{f.Forwards.Down, f.Forwards.Off}
-		for _, m := range f.Member {
-			all = append(all, m.Forwards.Down, m.Forwards.Off)
-		}
-		for _, to := range all {
-			if to.Farm != "" {
-				site.Fallbacks[f.Name] = append(site.Fallbacks[f.Name], to.Farm)
-			}
-		}
-	}
-	return site, err
 }
 
 func (p *parser) warnBypass(b proxy.Bypass) {

@@ -1,0 +1,73 @@
+package config
+
+import (
+	"cmp"
+	"net/netip"
+
+	"backhand/gossip/node"
+	"backhand/proxy"
+)
+
+// Site compiles the routes, and returns a new site with the settings that apply before a member is
+// chosen. To serve requests, the caller adds the status page and the connection settings, and
+// replaces Origins, which have only Farm, URL and Default.
+func (c *Config) Site() (*proxy.Site, error) {
+	list := make([]proxy.Route, 0, len(c.Route))
+	for _, r := range c.Route {
+		list = append(list, r.ProxyRoute())
+	}
+	routes, err := proxy.NewRoutes(list)
+	if err != nil {
+		return nil, err
+	}
+	site := c.Proxy.Site()
+	site.BufferDir = cmp.Or(site.BufferDir, c.Node.StateDir)
+	site.Routes, site.Cookie, site.HTTPSPort = routes, c.Cookie, c.HTTPSPort
+	site.StatusPath, site.StatusUsers = c.Status.Path, c.Status.Users
+	site.StatusAllow = append([]netip.Prefix{}, c.Status.Allow...)
+	for _, l := range c.Listen {
+		site.Listeners = append(site.Listeners, l.proxyListener())
+	}
+	for _, s := range c.Serve {
+		site.Origins = append(site.Origins, &proxy.Origin{Farm: s.Farm, URL: s.Origin, Default: s.Default})
+	}
+	site.ForwardStatus = map[string]int{}
+	site.Fallbacks = map[string][]string{}
+	for _, f := range c.Farm {
+		if f.ForwardStatus != 0 { // long requests retain this map, so it must stay small
+			site.ForwardStatus[f.Name] = f.ForwardStatus
+		}
+		all := []node.Forward{f.Forwards.Down, f.Forwards.Off}
+		for _, m := range f.Member {
+			all = append(all, m.Forwards.Down, m.Forwards.Off)
+		}
+		for _, to := range all {
+			if to.Farm != "" {
+				site.Fallbacks[f.Name] = append(site.Fallbacks[f.Name], to.Farm)
+			}
+		}
+	}
+	return site, nil
+}
+
+func (l Listen) proxyListener() proxy.Listener {
+	return proxy.Listener{
+		Name: l.Key(), Port: l.Port(), TLS: l.TLS(), BehindTLS: l.BehindTLS, NoClients: l.NoClients,
+		ToHTTPS: l.ToHTTPS, ClientCAs: l.ClientCAs, ResponseFields: l.ResponseFields,
+	}
+}
+
+// auditedSite is like [Config.Site], but includes the listeners that still lack a certificate.
+func (p *parser) auditedSite() (*proxy.Site, error) {
+	site, err := p.cfg.Site()
+	if err != nil {
+		return nil, err
+	}
+	site.Listeners = nil
+	for _, l := range p.listeners {
+		listener := l.conf.proxyListener()
+		listener.TLS = l.usesTLS()
+		site.Listeners = append(site.Listeners, listener)
+	}
+	return site, nil
+}
