@@ -1,5 +1,7 @@
 package proxy
 
+import "iter"
+
 // Bypass describes requests that a route is meant to cover but that are served without its rules.
 type Bypass struct {
 	Route    int      // index of the route whose rules are skipped
@@ -40,3 +42,14 @@ func (s *Site) Bypasses() (all []Bypass) {
 // they are too short to identify a path or a network. They also ignore port numbers and file
 // names, which may differ between hosts with the same rules.
 func (s *Site) AccessDigests() map[string]uint16 { return s.newTable(true).AccessDigests() }
+
+// ReachableRoutes yields the indexes of the routes whose farm, redirect or response some client of
+// the site's Listeners can reach, and -1 if the local origin serves requests without such a route.
+// isClosed, which may be nil, reports whether an access rule of a route refuses every client. The
+// setting is named as in the configuration file.
+//
+// In doubt, a route counts as reachable. The analysis does not evaluate conditions, and ignores the
+// rules that a request gets only from its destination.
+func (s *Site) ReachableRoutes(isClosed func(route int, setting string) bool) iter.Seq[int] {
+	return s.newTable(true).ReachableRoutes(isClosed)
+}

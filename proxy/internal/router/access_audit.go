@@ -226,7 +226,7 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 		})
 	})
 	for _, l := range a.listenersOf() {
-		if l.ToHTTPS && !a.mayBeHTTPS(l) {
+		if l.ToHTTPS && !a.table.mayBeHTTPS(l) {
 			continue
 		}
 		outside := pathCondition(p)
@@ -249,11 +249,6 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 			}
 		}
 	}
-}
-
-// mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
-func (a *accessAudit) mayBeHTTPS(l Listener) bool {
-	return l.TLS || l.BehindTLS || a.table.TrustsProxies
 }
 
 // listenersOf returns the listeners on which clients can reach all the given routes.
@@ -362,7 +357,7 @@ func (a *accessAudit) avoidPlainHTTP(req *when.Request, l Listener, ls Matches) 
 		}
 		cause = a.matchCondition(ls.first(func(r *Route) bool { return slices.Contains(r.rules, rules[i]) }))
 	}
-	if req.Scheme == "http" && a.mayBeHTTPS(l) {
+	if req.Scheme == "http" && a.table.mayBeHTTPS(l) {
 		return when.Any(overHTTPS, when.Not(cause))
 	}
 	return when.Not(cause)
@@ -408,7 +403,7 @@ func (a *accessAudit) findObstacle(pr bypassQuery, ls Matches) *Route {
 	for _, r := range ls {
 		inherits := r.Inherit == route.InheritAccess && r.Farm != "" && pr.kind.inheritable() && pr.servedBy != nil
 		switch {
-		case pr.otherHostOrPort && r.Redirect == route.RedirectHTTPS && !a.mayBeHTTPS(pr.listener):
+		case pr.otherHostOrPort && r.Redirect == route.RedirectHTTPS && !a.table.mayBeHTTPS(pr.listener):
 			return r
 		case r.isTerminal && r.Farm == "" && (!served || deniesAccess(r)):
 			return r

@@ -217,10 +217,10 @@ func (r *Route) matches(s *routeSearch) bool {
 	if !ok || rest != "" && rest[0] != '/' {
 		return false
 	}
-	if len(r.Files) > 0 && !r.matchesFile(reqPath) {
+	if len(r.Files) > 0 && !s.prefixOnly && !r.matchesFile(reqPath) {
 		return false
 	}
-	if r.when == nil {
+	if r.when == nil || s.prefixOnly {
 		return true
 	}
 	s.req.Path = reqPath

@@ -103,10 +103,14 @@ func newScopeIndex(routes []*Route) scopeIndex {
 	ix := scopeIndex{}
 	for _, r := range routes {
 		if r.Farm != "" || !r.isTerminal {
-			r.visitScopes(true, func(k scopeKey) { ix[k] = append(ix[k], r) })
+			ix.add(r)
 		}
 	}
 	return ix
+}
+
+func (ix scopeIndex) add(r *Route) {
+	r.visitScopes(true, func(k scopeKey) { ix[k] = append(ix[k], r) })
 }
 
 // overlapping returns the indexed routes, other than r, that overlap r on any port. They are in

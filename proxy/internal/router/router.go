@@ -133,6 +133,7 @@ type routeSearch struct {
 	pathNoParams string // the same without path parameters
 	pathVariant  urlpath.Quirks
 
+	prefixOnly bool // files and conditions are left to skip
 	inheriting bool // the terminal route was found, and the search continues for access rules
 	done       bool
 }

@@ -101,3 +101,8 @@ func (t *Table) isStatusPath(path string) bool {
 	return strings.HasPrefix(path, t.StatusPath) ||
 		len(path)+1 == len(t.StatusPath) && strings.HasPrefix(t.StatusPath, path)
 }
+
+// mayBeHTTPS reports whether requests on a listener can escape a redirect to HTTPS.
+func (t *Table) mayBeHTTPS(l Listener) bool {
+	return l.TLS || l.BehindTLS || t.TrustsProxies
+}
