@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"backhand/agent/internal/component/componenttest"
 )
 
 const validUser = "joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"
@@ -14,6 +17,10 @@ func TestRefusesAllClients(t *testing.T) {
 	const closed = "{path='/', farm='web', deny=['{dir}/bad']}"
 	for routes, want := range map[string]bool{
 		closed: true,
+		"{path='/a', deny=['{dir}/empty']}, {farm='web', allow=['{dir}/empty']}":                       true,
+		"{host='a.test', deny=['{dir}/bad']}, {host='a.test', path='/a', farm='web'}":                  false,
+		"{farm='web', allow=['{dir}/bad']}, {path='/a', allow=['{dir}/good']}":                         false,
+		"{farm='web', allow=['{dir}/empty', '{dir}/good']}":                                            false,
 		"{path='/', farm='web', allow=['{dir}/missing']}":                                              true,
 		"{path='/', farm='web', allow=['{dir}/empty']}":                                                true,
 		"{path='/', farm='web', users='{dir}/bad'}":                                                    true,
@@ -30,14 +37,38 @@ func TestRefusesAllClients(t *testing.T) {
 		closed + ", {path='/open', inherit=false}":                                                     false,
 		"{path='/', allow=['{dir}/bad']}, {path='/a', farm='web', inherit=true, allow=['{dir}/good']}": false,
 	} {
-		if got := refusesAllClients(loadText(t, withRoutes(routes), files), true); got != want {
+		if got := new(closedRoutes).refuseAllClients(loadText(t, withRoutes(routes), files), true); got != want {
 			t.Errorf("%s: got %t", routes, got)
 		}
 	}
 	for path, want := range map[string]bool{"/": true, "/admin": false} {
 		text := withRoutes("{path='"+path+"', deny=['{dir}/bad']}") + serveWeb("http://127.0.0.1:1")
-		if got := refusesAllClients(loadText(t, text, files), false); got != want {
-			t.Errorf("a member with a closed %s: refusesAllClients = %t", path, got)
+		if got := new(closedRoutes).refuseAllClients(loadText(t, text, files), false); got != want {
+			t.Errorf("a member with a closed %s: got %t", path, got)
+		}
+	}
+}
+
+func TestRefusesAllClientsOfTheOnlyPort(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	componenttest.NewCA(t).Write(t, dir, "site", 1, "a.test")
+	var closed closedRoutes
+	for _, tc := range []struct {
+		rule, ca string
+		want     bool
+	}{
+		{"deny=['{dir}/missing']", "ca.pem", true},
+		{"client_cert=true", "ca.pem", false},
+		{"client_cert=true", "missing", true},
+	} {
+		text := withRoutes("{path='/', farm='web'}, {listen=1, "+tc.rule+"}") + fmt.Sprintf(`clients = false
+[[listen]]
+address = ':1'
+certificates = [{ cert = '%s/site.pem', key = '%[1]s/site.key' }]
+client_ca = '%[1]s/%s'`, dir, tc.ca)
+		if got := closed.refuseAllClients(loadText(t, text, nil), false); got != tc.want {
+			t.Errorf("%s with %s: got %t", tc.rule, tc.ca, got)
 		}
 	}
 }

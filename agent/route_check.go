@@ -24,22 +24,7 @@ func routeFarms(r *config.Route) []string {
 	return farms
 }
 
-// isAuthFarm reports whether r uses the farm only for forward_auth.
-func isAuthFarm(r *config.Route, farm string) bool {
-	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && !slices.Contains(r.Farms(), farm)
-}
-
-// forwardsRequests reports whether r names a farm for its requests.
-func forwardsRequests(r *config.Route) bool {
-	return slices.ContainsFunc(routeFarms(r), func(farm string) bool { return !isAuthFarm(r, farm) })
-}
-
 func isConditional(r *config.Route) bool { return r.ProxyRoute().IsConditional() }
-
-// isCatchAll reports whether r matches every request to its ports.
-func isCatchAll(r *config.Route) bool {
-	return r.Path == "/" && len(r.Host)+len(r.Files) == 0 && !isConditional(r)
-}
 
 func servesFarm(cfg *config.Config, farm string) bool {
 	return slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm })
@@ -70,14 +55,6 @@ func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warning
 
 // servesNothingReason explains why cfg lets a load balancer serve no request, or returns "".
 func servesNothingReason(cfg *config.Config) string {
-	hasTLS := slices.ContainsFunc(cfg.Listen, config.Listen.TLS)
-	serves := func(r config.Route) bool {
-		if r.Redirect != "" {
-			return r.Redirect != proxy.RedirectHTTPS || !hasTLS // or the client comes back here
-		}
-		isRefusal := r.Answer == http.StatusForbidden || r.Answer == http.StatusNotFound
-		return forwardsRequests(&r) || r.Answer != 0 && !isRefusal
-	}
 	switch {
 	case lacksRoutes(cfg):
 		return noRoutesProblem + ": " + noRoutesRemedy
@@ -85,11 +62,30 @@ func servesNothingReason(cfg *config.Config) string {
 	case !acceptsClients(cfg):
 		return "this agent has routes but serves no request, because every listener has " +
 			"clients = false: add a [[listen]] for clients"
-	case !slices.ContainsFunc(cfg.Route, serves):
-		return "no route names a farm or redirects to another site, so this agent serves no " +
-			"request: add a [[route]] with a farm"
+	case !hasUsefulRoute(cfg):
+		return "no route that clients can reach names a farm or redirects to another site, so " +
+			"this agent serves no request: add a [[route]] with a farm"
 	}
 	return ""
+}
+
+// hasUsefulRoute reports whether some client gets more than a 403, a 404 or a redirect to this
+// agent's own HTTPS listener.
+func hasUsefulRoute(cfg *config.Config) bool {
+	toHTTPS := func(r config.Route) bool { return r.Redirect == proxy.RedirectHTTPS }
+	if slices.ContainsFunc(cfg.Route, toHTTPS) && !slices.ContainsFunc(cfg.Listen, config.Listen.TLS) {
+		return true
+	}
+	site, err := cfg.Site()
+	if err != nil {
+		return false
+	}
+	for i := range site.ReachableRoutes(nil) {
+		if i < 0 || cfg.Route[i].Answer != http.StatusForbidden && cfg.Route[i].Answer != http.StatusNotFound {
+			return true
+		}
+	}
+	return false
 }
 
 // lostMemberWarnings describes the routes that have members in view but would have none with cfg.
@@ -120,7 +116,7 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 		for _, farm := range routeFarms(&r) {
 			affected := hadMembers[labels[i]] ||
 				!known && len(removed) > 0 || // it may be one of those, with another host, path or name
-				!hadFarm && !forwardsRequests(&r) && len(hadMembers) > 0 // it guards other routes
+				!hadFarm && r.Farm == "" && len(hadMembers) > 0 // it guards other routes
 			share, isSide := r.Split[farm] // a canary may be prepared before it has members
 			if !affected || after[farm] || warned[farm] || isSide && share == 0 {
 				continue

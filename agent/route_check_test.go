@@ -11,16 +11,17 @@ func TestServesNothingWarning(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{
 		"{head}": true,
-		withRoutes("{path='/', allow=['192.0.2.0/24']}"):         true,
-		withRoutes("{path='/', answer=404}"):                     true,
-		withRoutes("{path='/', farm='web'}") + "clients = false": true,
-		"{head}\nclients = false":                                false,
-		"{head}\nredirect = 'https'":                             false,
-		"{head}\n" + serveWeb("http://127.0.0.1:1"):              false,
-		withRoutes("{path='/', redirect='https://new.test'}"):    false,
-		withRoutes("{path='/', redirect='https'}"):               false,
-		withRoutes("{path='/', answer=503}"):                     false,
-		withRoutes("{path='/', to='http://127.0.0.1:1/'}"):       false,
+		withRoutes("{listen=1, farm='web'}") + "[[listen]]\naddress = ':1'\nclients = false": true,
+		withRoutes("{path='/', allow=['192.0.2.0/24']}"):                                     true,
+		withRoutes("{path='/', answer=404}"):                                                 true,
+		withRoutes("{path='/', farm='web'}") + "clients = false":                             true,
+		"{head}\nclients = false":                                                            false,
+		"{head}\nredirect = 'https'":                                                         false,
+		"{head}\n" + serveWeb("http://127.0.0.1:1"):                                          false,
+		withRoutes("{path='/', redirect='https://new.test'}"):                                false,
+		withRoutes("{path='/', redirect='https'}"):                                           false,
+		withRoutes("{path='/', answer=503}"):                                                 false,
+		withRoutes("{path='/', to='http://127.0.0.1:1/'}"):                                   false,
 	} {
 		if got := servesNothingReason(loadText(t, text, nil)); (got != "") != want {
 			t.Errorf("%s\nwarning: %q", text, got)

@@ -125,6 +125,16 @@ func routeTable(cfg *config.Config) *routedrift.Table {
 	return routedrift.NewTable(sites, isMember)
 }
 
+// isCatchAll reports whether r matches every request to its ports.
+func isCatchAll(r *config.Route) bool {
+	return r.Path == "/" && len(r.Host)+len(r.Files) == 0 && !isConditional(r)
+}
+
+// isAuthFarm reports whether r uses the farm only for forward_auth.
+func isAuthFarm(r *config.Route, farm string) bool {
+	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && !slices.Contains(r.Farms(), farm)
+}
+
 // describeRoute returns the settings of r, without its hosts and without the values that are local
 // to a host: ports, paths and contents of files, header values that name the node, and environment
 // variables in headers and the body. Networks are left to the comparison of access rules.

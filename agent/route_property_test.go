@@ -34,8 +34,8 @@ import (
 var routeSeeds = flag.String("routes.seeds", "1-15", "the seeds of TestRandomRoutes, as FIRST-LAST")
 
 // TestRandomRoutes generates configurations with random route settings. For each one, the commands
-// check, reload and explain must agree with what happens to real requests. A failure prints the
-// seed and the routes.
+// check, reload and explain must agree with what happens to real requests, and so must readiness
+// when files are unusable. A failure prints the seed and the routes.
 func TestRandomRoutes(t *testing.T) {
 	lab.Long(t)
 	var first, last uint64
@@ -46,14 +46,20 @@ func TestRandomRoutes(t *testing.T) {
 	for seed := first; seed <= last && rt.failures < 5; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		c := newRandomConfig(rng)
-		if err := rt.testConfig(c, sampleRequests(rng)); err != nil {
+		requests := sampleRequests(rng)
+		err := rt.testConfig(c, requests)
+		if err == nil {
+			c = c.withUnusableFiles(rng)
+			err = rt.testReadiness(c, requests[0])
+		}
+		if err != nil {
 			rt.failures++
 			routes, _, _ := strings.Cut(c.format(), "{head}")
 			t.Errorf("seed %d: %v\n%sfallback %s, default origin %v", seed, err, routes, c.fallback, c.defaultOrigin)
 		}
 	}
-	t.Logf("%d valid configurations, %d requests that bypass a rule, %d examples sent",
-		rt.valid, rt.bypasses, rt.examples)
+	t.Logf("%d valid configurations, %d requests that bypass a rule, %d examples sent, %d not ready",
+		rt.valid, rt.bypasses, rt.examples, rt.notReady)
 	if uint64(rt.valid) < (last-first)/3 && rt.failures == 0 {
 		t.Error("the generator produces too few valid configurations")
 	}
@@ -111,7 +117,7 @@ type routeTester struct {
 	env          config.Env
 	transports   map[bool]*http.Transport // by whether they have a client certificate
 
-	valid, bypasses, examples, failures int
+	valid, bypasses, examples, notReady, failures int
 }
 
 // newRouteFiles returns a routeTester without a running agent, which can only parse configurations.
@@ -170,7 +176,7 @@ func newRouteTester(t *testing.T) *routeTester {
 // address 10.A.D.1 is missing from the allow list of route A, and is on the deny list of route D.
 // The user "exceptN" is known to all routes except route N.
 func (rt *routeTester) writeFiles() {
-	files := map[string]string{"page.html": "sorry"}
+	files := map[string]string{"page.html": "sorry", "unusable-allow": "", "unusable-users": "invalid"}
 	hash := sha1.Sum([]byte(testPassword))
 	for n := 1; n <= maxRandomRoutes; n++ {
 		files[fmt.Sprint("deny", n)] = fmt.Sprintf("10.%d.%[1]d.0/24\n", failsAll)

@@ -42,6 +42,8 @@ type Config struct {
 
 	Access Access
 
+	closedSettings map[int][]string // by route index; see ClosedSettings
+
 	redact func(string) string // nil if there is nothing to redact
 
 	// HTTPSPort is the port for redirects to HTTPS, which is that of the first TLS listener. It is

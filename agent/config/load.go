@@ -186,6 +186,7 @@ func (p *parser) parse(top *section) {
 	p.checkProxyLoops()
 	p.checkPortConflicts()
 	p.checkAccess()
+	p.closeClientCertRules()
 	p.addWarnings()
 	p.requireUsableListener()
 	p.disableGossipIfAddressAbsent()

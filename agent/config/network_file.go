@@ -14,6 +14,7 @@ import (
 type networkFile struct {
 	networks []netip.Prefix
 	warnings []string // about single lines
+	isBlank  bool     // it has not even a comment
 	err      error
 }
 
@@ -41,9 +42,10 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	}
 	networks, _ = p.parseNetworks(s.FullKey(key), inline)
 	ok = true
-	sources := fmt.Sprint(networks)
+	sources, hasBlankFile := fmt.Sprint(networks), false
 	for _, it := range files {
 		f := p.readNetworkFile(s.FullKey(key), it)
+		hasBlankFile = hasBlankFile || f.isBlank
 		switch sources += "\x00" + it.Text; {
 		case f.err != nil:
 			ok = false
@@ -62,6 +64,9 @@ func (p *parser) readClientNetworks(s *section, key string) (networks []netip.Pr
 	if networks == nil {
 		networks = []netip.Prefix{}
 	}
+	if !ok || key == "allow" && hasBlankFile && len(networks) == 0 {
+		p.closeRule(len(p.cfg.Route), key) // of the route that is being read
+	}
 	return networks, ok
 }
 
@@ -79,6 +84,7 @@ func (p *parser) readNetworkFile(key string, entry document.Item) networkFile {
 	case err != nil:
 		f.err = err
 	case strings.TrimSpace(text) == "":
+		f.isBlank = true
 		p.warnAccess(entry.Line, fmt.Sprintf("%s: %s is empty, as after a failed download", key, name),
 			"restore the file, or write a comment in it if it should list no networks")
 	default:
