@@ -151,17 +151,21 @@ func (p *parser) warnMisplacedSettings() {
 			}
 			table := s.Section(name)
 			for _, key := range table.Keys() {
-				if _, isSetting := p.Asked[s.FullKey(key)]; !isSetting || table.LineOf(key) == table.Line() {
+				_, isSetting := p.Asked[s.FullKey(key)]
+				if !isSetting && key != "include" || table.LineOf(key) == table.Line() {
 					continue
 				}
 				warn := p.warnWithRemedy
 				if slices.Contains(accessKeys, key) || key == "answer" {
 					warn = p.warnAccess
 				}
+				place := "above " + p.Where(table.Line(), table.LineOf(key))
+				if key == "include" {
+					place = "to the top level, before any table,"
+				}
 				warn(table.LineOf(key),
 					fmt.Sprintf("%s is sent as a header, because it is below [%s]", key, table.Name()),
-					fmt.Sprintf("move it above %s to make it a setting, or capitalize it if a header "+
-						"is meant", p.Where(table.Line(), table.LineOf(key))))
+					"move it "+place+" to make it a setting, or capitalize it if a header is meant")
 			}
 		}
 	}

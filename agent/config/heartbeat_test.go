@@ -80,8 +80,8 @@ func TestHeartbeatErrors(t *testing.T) {
 				`send = "239.0.1.1:27999" to report to mod_heartmonitor, or both`,
 		}},
 		{"unknown settings", neighbourHead + "[heartbeat]\nlisten = '239.0.1.1:27999'\ninterval = '1s'", []string{
-			"11: unknown setting heartbeat.interval: remove it; heartbeat accepts capacity, farm, " +
-				"listen, port, send; interval belongs under gossip",
+			"11: unknown setting heartbeat.interval: move it under gossip; heartbeat accepts capacity, farm, " +
+				"listen, port, send",
 		}},
 		{"no group", neighbourHead + "[heartbeat]\nlisten = '10.58.4.1:27999'", []string{
 			`10: heartbeat.listen is "10.58.4.1:27999": use an IPv4 multicast group (224.0.0.0 to ` +

@@ -159,15 +159,14 @@ func TestIncludeMessages(t *testing.T) {
 
 func TestIncludeSettingErrors(t *testing.T) {
 	for setting, want := range map[string]string{
-		"include = 'conf.d'":                 "does not end in .toml",
-		"include = 'conf.d/*'":               "does not end in .toml",
-		"include = 'conf.d/*[.toml'":         "malformed pattern",
-		"include = '*/*.toml'":               "wildcard in a directory name",
-		"include = 'sites/*.toml'":           "the directory sites does not exist",
-		"include = 'conf.d/a.toml'":          "conf.d/a.toml: file does not exist",
-		"include = true":                     "use a list of strings",
-		"includes = 'conf.d/*.toml'":         "did you mean include?",
-		"[log]\ninclude = ['conf.d/*.toml']": "include belongs at the top level",
+		"include = 'conf.d'":         "does not end in .toml",
+		"include = 'conf.d/*'":       "does not end in .toml",
+		"include = 'conf.d/*[.toml'": "malformed pattern",
+		"include = '*/*.toml'":       "wildcard in a directory name",
+		"include = 'sites/*.toml'":   "the directory sites does not exist",
+		"include = 'conf.d/a.toml'":  "conf.d/a.toml: file does not exist",
+		"include = true":             "use a list of strings",
+		"includes = 'conf.d/*.toml'": "did you mean include?",
 	} {
 		got := files{"main.toml": "cluster = 'web'\n" + setting}.messages()
 		if len(got) != 1 || !strings.Contains(got[0], want) {
@@ -292,4 +291,18 @@ func FuzzInclude(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestMisplacedIncludeIsToldToMove(t *testing.T) {
+	for _, table := range []string{
+		"[log]", "[node]", "[gossip]", "[proxy]", "[status]", "[[listen]]\naddress = ':80'",
+		"[node]\naddress = '10.58.4.1:80'\n[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:8080'",
+		answerRoute("/"), answerRoute("/") + "[route.response_headers]",
+	} {
+		got := files{"main.toml": "cluster = 'web'\n" + table + "\ninclude = ['conf.d/*.toml']"}.messages()
+		if len(got) != 1 || !strings.Contains(got[0], ": move it to the top level, before any table") ||
+			strings.Contains(got[0], "remove") {
+			t.Errorf("below %s: got %q", table, got)
+		}
+	}
 }

@@ -92,6 +92,9 @@ func (f *Findings) sortByLine(found []Finding) []Finding {
 	return slices.Compact(found)
 }
 
+// removeRemedy is the advice for an unknown key that no other table accepts either.
+const removeRemedy = ": remove it;"
+
 // Mistakes returns the errors sorted by line. It also adds the hints about misplaced keys, which
 // requires that all tables have been read.
 func (f *Findings) Mistakes() []Finding {
@@ -101,11 +104,12 @@ func (f *Findings) Mistakes() []Finding {
 			if table, ok := strings.CutSuffix(full, "."+key); ok {
 				tables = append(tables, "under "+table)
 			} else if full == key {
-				tables = append(tables, "at the top level, before any table")
+				tables = append(tables, "to the top level, before any table")
 			}
 		}
 		if slices.Sort(tables); tables != nil {
-			f.errs[i].Message += "; " + key + " belongs " + strings.Join(tables, ", or ")
+			remedy := ": move it " + strings.Join(tables, ", or ") + ";"
+			f.errs[i].Message = strings.Replace(f.errs[i].Message, removeRemedy, remedy, 1)
 		}
 	}
 	clear(f.misplacedKeys)

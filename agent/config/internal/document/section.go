@@ -209,8 +209,8 @@ func (s *Section) reportUnknownKey(key string, line int) {
 	if s.name != "" {
 		where = s.name
 	}
-	s.Wrong(line, "unknown setting %s: remove it; %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), where,
-		strings.Join(s.knownKeys, ", "))
+	s.Wrong(line, "unknown setting %s%s %s accepts %s", quoteKeyIfNeeded(s.FullKey(key)), removeRemedy,
+		where, strings.Join(s.knownKeys, ", "))
 }
 
 func quoteKeyIfNeeded(key string) string {
