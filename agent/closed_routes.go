@@ -19,10 +19,6 @@ type closedRoutes struct {
 	areAll  bool
 }
 
-func refusesAllClients(cfg *config.Config, usersBroken bool) bool {
-	return new(closedRoutes).refuseAllClients(cfg, usersBroken)
-}
-
 // refuseAllClients reports whether unusable files close all routes to farms or, if there are none,
 // all that redirect or respond successfully. usersBroken means that an htpasswd file has an error.
 func (c *closedRoutes) refuseAllClients(cfg *config.Config, usersBroken bool) bool {

@@ -43,8 +43,12 @@ var arrows = map[string]string{
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/hang",
+		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/hang proxy/route proxy/internal/router",
 	"proxy/h1": "",
+
+	// The router knows neither connections nor the exchange.
+	"proxy/route":           "candidacy gossip/node proxy/internal/errorpage proxy/internal/filter/* proxy/internal/hop",
+	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop",
 
 	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
 	"proxy/internal/h3":      "proxy/h1 proxy/internal/h2 proxy/internal/socket",
@@ -219,7 +223,7 @@ func wrongArrows(p listed) (complaints []string) {
 	row, isProgram := arrows[tableName(p.short())]
 	testRow, isTest := testArrows[p.short()]
 	if !isProgram && !isTest {
-		return []string{fmt.Sprintf("package %s is not in the table of arrows: say there what it may import", p.short())}
+		return []string{fmt.Sprintf("package %s is not in the table allowedImports: add a row for it", p.short())}
 	}
 	allowed := strings.Fields(row + " " + testRow)
 	for _, i := range p.Imports {
@@ -368,6 +372,8 @@ func TestImportRulesRejectViolations(t *testing.T) {
 		{"proxy does not know gossip", "proxy", "backhand/gossip", "proxy imports gossip"},
 		{"a filter imports the proxy", "proxy/internal/filter/new", "backhand/proxy", "imports proxy;"},
 		{"a filter imports connections", "proxy/internal/filter/new", "backhand/proxy/internal/pool", "imports proxy/internal/pool"},
+		{"the router imports the proxy", "proxy/internal/router", "backhand/proxy", "imports proxy;"},
+		{"a component imports the agent", "agent/internal/bans", "backhand/agent", "imports agent;"},
 		{"an unlisted package", "gossip/new", "fmt", "not in the table"},
 		{"a test helper in the binary", "agent", "backhand/gossip/gossiptest", "for tests only"},
 		{"metrics outside status", "proxy", "github.com/prometheus/client_golang/prometheus", "only status"},

@@ -52,7 +52,7 @@ func newTrackedRoutes(cfg *config.Config) (routes []*trackedRoute) {
 			Name: r.ProxyRoute().Label(), File: r.Split,
 			Host: r.Host, Path: r.Path, Files: r.Files, Listen: r.Listen,
 		}
-		if r.When != "" || r.PathRegex != "" || r.HostRegex != "" {
+		if r.ProxyRoute().IsConditional() {
 			sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", r.When, r.PathRegex, r.HostRegex))
 			t.Condition = fmt.Sprintf("%x", sum[:8])
 		}
