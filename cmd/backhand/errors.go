@@ -34,7 +34,7 @@ func errorsCommand() *cli.Command {
 			&cli.StringFlag{Name: "farm", Usage: "only requests for the farm `NAME`"},
 			&cli.StringFlag{Name: "member", Usage: "only requests whose last member was `NAME`"},
 			&cli.IntFlag{Name: "status", Usage: "only responses with the status `CODE`"},
-			&cli.StringFlag{Name: "since", Usage: "only requests since `TIME`: " + sinceExamples},
+			&cli.StringFlag{Name: "since", Usage: "only requests that ended since `TIME`: " + sinceExamples},
 			&cli.BoolFlag{
 				Name: "all",
 				Usage: "also list the members' 4xx responses and clients that disconnected, " +

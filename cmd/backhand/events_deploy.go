@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"regexp"
+	"slices"
 
 	"backhand/status"
 )
@@ -14,6 +15,7 @@ var deployReason = regexp.MustCompile(`^(deploy(?: \S+)?): ` +
 
 const (
 	stepQueued   = "waiting for its turn"
+	stepSkipped  = "ended without a turn"
 	stepFailed   = "failed"
 	stepReturned = "back in service"
 )
@@ -36,6 +38,9 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 			continue
 		}
 		i, exists := current[e.Member]
+		if exists && merged[i].Why == stepQueued { // the line begins with the turn, or with giving up
+			merged[i].State, exists = "", false
+		}
 		if !exists || beginsDeployment(merged[i].Why, step) {
 			i = len(merged)
 			current[e.Member] = i
@@ -51,11 +56,12 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 		}
 		d.Why = cmp.Or(step, d.Why)
 	}
-	return merged
+	return slices.DeleteFunc(merged, func(e status.Event) bool { return e.State == "" })
 }
 
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A
 // host returns to service once for each of its farms.
 func beginsDeployment(previous, step string) bool {
-	return step == stepQueued || previous == stepFailed && step != "" || previous == stepReturned && step != stepReturned
+	return step == stepQueued || previous == stepSkipped ||
+		previous == stepFailed && step != "" || previous == stepReturned && step != stepReturned
 }

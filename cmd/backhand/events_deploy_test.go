@@ -20,6 +20,7 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 	for _, e := range mergeDeploySteps([]status.Event{
 		step(0, "www1", stepQueued),
 		step(0, "www2", stepQueued),
+		step(0, "www3", stepQueued),
 		change(1, at(9), "www1", "draining", "deploy v2: draining"),
 		step(3, "www1", "running the command"),
 		step(5, "www1", "checking health"),
@@ -27,6 +28,7 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 		change(9, at(9), "www1", "undrained", "deploy v2: ended"), // its second farm
 		step(12, "www2", stepFailed),
 		change(13, at(25), "www2", "draining", "deploy v2: failed"),
+		step(14, "www3", stepSkipped),
 		step(20, "www2", "running the command"),
 		change(25, at(25), "www2", "undrained", "deploy v1: ended"),
 		change(30, at(35), "www3", "draining", "deploy: by hand"),
@@ -35,8 +37,9 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 	}) {
 		got.WriteString(e.Line(at(50))[len("2026-01-02 03:04:"):] + "\n")
 	}
-	const want = `00  www1 deploy v2 (for 9 s): back in service, by root
-00  www2 deploy v2 (for 12 s): failed, by root
+	const want = `01  www1 deploy v2 (for 8 s): back in service, by root
+12  www2 deploy v2: failed, by root
+14  www3 deploy: ended without a turn
 20  www2 deploy v1 (for 5 s): back in service, by root
 30  web/www3 draining (for 5 s): deploy: by hand, by root
 40  www1 deploy (10 s so far): running the command, by root

@@ -86,7 +86,7 @@ func (r *Recorder) Failures(q FailureQuery, self string, now time.Time) FailureA
 		return (q.ID == "" || f.ID == q.ID || len(q.ID) >= minIDPrefix && strings.HasPrefix(f.ID, q.ID)) &&
 			(q.Farm == "" || f.Farm == q.Farm) &&
 			(q.Member == "" || f.Member == q.Member || f.Hop && self == q.Member) &&
-			(q.Status == 0 || f.Status == q.Status) && (q.Since == 0 || f.Age <= q.Since) &&
+			(q.Status == 0 || f.Status == q.Status) && (q.Since == 0 || f.Age-f.Took <= q.Since) &&
 			(host == "" || strings.EqualFold(f.Host, host)) && strings.HasPrefix(f.Path, path)
 	}
 	answer := FailureAnswer{Complete: map[string]float64{}}

@@ -140,3 +140,14 @@ func TestMergeFailures(t *testing.T) {
 		t.Errorf("without a load balancer's answer: got %q", got)
 	}
 }
+
+func TestSinceAppliesToTheEndOfARequest(t *testing.T) {
+	start := time.Now()
+	r := NewRecorder(start)
+	r.Record(&proxy.Outcome{Start: start, Took: time.Minute, Status: 504, Target: "/"})
+	for since, want := range map[float64]int{5: 0, 30: 1} {
+		if got := r.Failures(FailureQuery{Since: since}, "lb", start.Add(70*time.Second)); len(got.Failures) != want {
+			t.Errorf("in the last %v s: %d failures, want %d", since, len(got.Failures), want)
+		}
+	}
+}
