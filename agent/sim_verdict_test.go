@@ -235,6 +235,32 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 	})
 }
 
+func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
+	patient := visitorKinds["browsers"]
+	patient.patience = time.Hour
+	for name, visitors := range map[string]crowd{"patient": patient, "long-tail": visitorKinds["long-tail"]} {
+		forSomeLayouts(t, name, func(c *simCluster, layout siteLayout) {
+			layout.check = false // it would fail, and cause errors
+			s := c.startSite(layout)
+			s.startCrowd(visitors)
+			s.startCrowd(crowd{3, 200 * time.Millisecond, time.Minute, "*/*", oneOf("/static/app.js")})
+			time.Sleep(10 * time.Second)
+			s.setAllApps(hangingRelease)
+			for range 2 {
+				time.Sleep(25 * time.Second)
+				s.members[0].wantVerdict(status.LevelErrors, "hanging")
+			}
+			s.setAllApps(goodRelease)
+			time.Sleep(110 * time.Second)
+			s.members[0].wantVerdict(status.LevelWell, "Healthy")
+			top, err := s.entrances()[0].client().Top(c.ctx, TopQuery{})
+			if err != nil || top.Total.Timed != top.Total.Requests {
+				c.errorf("top took slow requests for streams: %+v, %v", top.Total, err)
+			}
+		})
+	}
+}
+
 func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 	for name, test := range map[string]func(*simSite, *simHost){
 		"maintenance": func(s *simSite, front *simHost) {
@@ -260,9 +286,12 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			}
 		},
 		"failed deployment": func(s *simSite, front *simHost) {
-			s.wantError(s.wait(s.deploy(s.members[0], deadRelease, Deployment{})), "stays drained")
+			s.wantError(s.wait(s.deployAll(deadRelease, Deployment{})...), "stays drained")
 			time.Sleep(time.Minute)
 			front.wantVerdict(status.LevelLook, "deployment")
+			if events := front.agent.View().Events; strings.Count(fmt.Sprint(events), "ended without a turn") != 2 {
+				s.t.Errorf("the events do not show that the other hosts gave up: %v", events)
+			}
 		},
 		"crash": func(s *simSite, front *simHost) {
 			front.crash()
@@ -296,6 +325,7 @@ var harmlessCrowds = map[string]crowd{
 	"long-polls":          {20, time.Second, 15 * time.Second, "*/*", oneOf("/poll?wait=25s", "/poll?wait=10s", "/poll?wait=3s")},
 	"endless-polls":       {20, time.Second, 15 * time.Second, "*/*", oneOf("/poll?wait=25s")},
 	"canceled-searches":   {20, 250 * time.Millisecond, 300 * time.Millisecond, "*/*", oneOf("/search?wait=1500ms", "/search?wait=100ms")},
+	"mixed-searches":      {20, 500 * time.Millisecond, 3 * time.Second, browserAccept, oneOf("/find", "/find", "/find", "/find?wait=5s")},
 	"an-impatient-client": {1, 2 * time.Second, 3 * time.Second, browserAccept, oneOf("/?wait=4s")},
 }
 
@@ -305,6 +335,10 @@ func TestSimulatedVerdictOfAHealthyCluster(t *testing.T) {
 			s, visitors := c.startSite(layout), visitorKinds["browsers"]
 			visitors.interval /= time.Duration(len(s.entrances()))
 			results := s.startCrowd(visitors)
+			if name == "mixed-searches" { // some clients wait for the slow results
+				s.startCrowd(crowd{1, time.Second, time.Minute, browserAccept, oneOf("/find?wait=5s")})
+				time.Sleep(5 * time.Second)
+			}
 			s.startCrowd(others)
 			s.repeat(time.Second, s.checkHealthy)
 			time.Sleep(40 * time.Second)

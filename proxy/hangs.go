@@ -3,8 +3,10 @@ package proxy
 import (
 	"bytes"
 	"cmp"
-	"hash/crc32"
+	"hash/maphash"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -13,38 +15,106 @@ import (
 	"backhand/proxy/internal/hang"
 )
 
-// recordUsualWait adds a response to the history with which recordDeparture compares.
+// HangingPages returns, for each farm that has any, the number of clients that are still waiting
+// for a page although that has taken far longer than usual. See also Outcome.Abandoned.
+func (h *Handler) HangingPages() map[string]int { return h.hangs.Waiting() }
+
+// recordUsualWait adds a response to the history with which long waits are compared. It must
+// precede c.recordWait.
 func (x *exchange) recordUsualWait(c *requestClass, wait time.Duration) {
-	if c.hang.RecordResponse(); wait >= hang.MinWait {
-		c.hang.RecordSlowResponse(x.uptime(), wait)
+	c.hang.RecordResponse()
+	isNew := c.worstWait() == 0 && c.meanDuration.Load() == 0
+	if !isNew && wait < hang.MinWait {
+		return
 	}
+	c.hang.RecordSlowResponse(x.uptime(), wait)
+	x.h.hangs.RecordInDirectory(x.uptime(), x.directoryKey(), wait)
+}
+
+var hangSeed = maphash.MakeSeed()
+
+// directoryKey identifies the requests whose paths differ only in the last segment.
+func (x *exchange) directoryKey() uint32 {
+	dir, _ := path.Split(strings.TrimSuffix(x.path.Normalized, "/"))
+	return uint32(maphash.String(hangSeed, dir)^maphash.String(hangSeed, x.outcome.Farm)) + uint32(x.req.MethodID)
+}
+
+// mayHang reports whether a long wait says something about the farm. An upload's duration depends
+// on its client, and the front judges a hop.
+func (x *exchange) mayHang() bool {
+	return x.hop == nil && !x.isHedgeCopy && x.outcome.Farm != "" && x.body.inMemory() &&
+		!bytes.HasPrefix(x.req.Value(h1.Accept), eventStream)
+}
+
+// isPageLoad reports whether the request is a browser's navigation. Some libraries also ask for
+// text/html first, but not for XHTML.
+func (x *exchange) isPageLoad() bool {
+	accept := x.req.Value(h1.Accept)
+	return bytes.HasPrefix(accept, []byte("text/html,application/xhtml+xml")) || string(accept) == "text/html"
 }
 
 // recordDeparture sets Outcome.Abandoned if the client of a failed request left because of a hang.
 func (x *exchange) recordDeparture() {
-	hasLeft := x.reason == failure.ClientGone || x.reason == failure.GRPCDeadline
-	// An upload's duration depends on its client.
-	if !hasLeft || x.hop != nil || x.outcome.Farm == "" || !x.body.inMemory() {
+	if x.reason != failure.ClientGone && x.reason != failure.GRPCDeadline || !x.mayHang() {
 		return
 	}
-	accept, since := x.req.Value(h1.Accept), x.outcome.Start
-	// Some libraries also ask for text/html first, but not for XHTML.
-	isPage := bytes.HasPrefix(accept, []byte("text/html,application/xhtml+xml")) || string(accept) == "text/html"
+	since := x.outcome.Start
 	if x.outcome.Wait > 0 && x.status != 0 {
 		// A page may hang after its first part. Other responses that pause are probably streams.
-		if !isPage || !x.timeouts.clientGone.Load() {
+		if !x.isPageLoad() || !x.timeouts.clientGone.Load() {
 			return
 		}
 		since = x.timeouts.phaseStart
-	}
-	wait := x.now.Sub(since)
-	if wait < hang.MinWait || bytes.HasPrefix(accept, eventStream) {
+	} else if x.at.page != pageNotJudged {
+		x.outcome.Abandoned = x.at.page == pageHung
 		return
 	}
+	x.outcome.Abandoned = x.now.Sub(since) >= hang.MinWait && x.judgeWait(since)
+}
+
+// pageState says whether a page load has outlasted hang.PagePatience, and with which result.
+type pageState uint8
+
+const (
+	pageNotJudged pageState = iota
+	pageSlow                // as usual
+	pageHanging             // and counted in HangingPages
+	pageHung
+)
+
+// checkPatientClient counts a page load as hanging while its client keeps waiting.
+func (at *attempt) checkPatientClient(now time.Time) {
+	x := at.x
+	switch due := x.outcome.Start.Add(hang.PagePatience); {
+	case !at.awaitingHeaders:
+		at.stopHanging()
+	case at.page != pageNotJudged || !x.isPageLoad() || !x.mayHang():
+	case now.Before(due):
+		x.timeouts.scheduleCheck(due)
+	case x.judgeWait(x.outcome.Start):
+		at.page, at.hangingPages = pageHanging, x.h.hangs.WaitingCounter(x.outcome.Farm)
+		at.hangingPages.Add(1)
+	default:
+		at.page = pageSlow
+	}
+	if at.page == pageHanging {
+		x.timeouts.scheduleCheck(now.Add(time.Second))
+	}
+}
+
+func (at *attempt) stopHanging() {
+	if at.page == pageHanging {
+		at.page = pageHung
+		at.hangingPages.Add(-1)
+	}
+}
+
+// judgeWait reports whether a hang explains that nothing has arrived since the given time.
+func (x *exchange) judgeWait(since time.Time) bool {
 	class := x.class()
 	d := hang.Departure{
-		Farm: x.outcome.Farm, Wait: wait, IsPage: isPage,
-		Client:     hang.Client{Addr: x.outcome.Client, UserAgent: crc32.ChecksumIEEE(x.req.Value(h1.UserAgent))},
+		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),
+		Client:     hang.Client{Addr: x.outcome.Client, UserAgent: uint32(maphash.String(hangSeed, x.outcome.UserAgent))},
 		ClassUsual: cmp.Or(time.Duration(class.meanDuration.Load())*meanUnit, class.worstWait()),
 	}
 	if x.route != nil {
@@ -52,5 +122,5 @@ func (x *exchange) recordDeparture() {
 		d.FarmStalled = !slices.ContainsFunc(members, func(m *node.Member) bool { return m.Live.InTimeSince(since) })
 		d.RouteUsual = time.Duration(x.route.latency.Median.Load())
 	}
-	x.outcome.Abandoned = x.h.hangs.Record(x.uptime(), &class.hang, d)
+	return x.h.hangs.Record(x.uptime(), &class.hang, d)
 }

@@ -29,7 +29,8 @@ type clusterStatus struct {
 	activeFronts           int       // load balancers with recent requests
 	uncountedNodes         nodeGroup // nodes too old to report their traffic
 
-	maintenance farmStatus // only the traffic; its errorsByMember has the names of routes
+	maintenance       farmStatus // only the traffic; its errorsByMember has the names of routes
+	maintenanceFronts []string
 }
 
 // farmStatus is the state of one farm in a clusterStatus.
@@ -146,6 +147,9 @@ func (cs *clusterStatus) addTraffic(farms farmSet) {
 		}
 		for i := range n.Traffic {
 			farmNamed(n.Traffic[i].Farm).addTraffic(&n.Traffic[i], self)
+			if n.Traffic[i].Farm == "" {
+				cs.maintenanceFronts = append(cs.maintenanceFronts, n.Name)
+			}
 		}
 	}
 }

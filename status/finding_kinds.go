@@ -264,7 +264,7 @@ var findingKinds = []findingKind{
 	},
 	{
 		name:     "shared",
-		headline: "has a shared address problem",
+		headline: "reports a shared address problem",
 		meaning:  "A shared address has no holder or no standby, or cannot be configured.",
 		fix: "Run `backhand addresses` on each balancer. See [high " +
 			"availability](high-availability.md).",

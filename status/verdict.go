@@ -186,6 +186,9 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		routes := truncate(sanitize(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
 		add(causeKey{kind: causeMaintenance}, "Clients get a maintenance page",
 			"a route answers with 503"+strings.TrimRight(" "+parenthesize(routes), " "), time.Time{})
+		c, fronts := &all[len(all)-1], slices.Sorted(slices.Values(cs.maintenanceFronts))
+		c.Members = sanitizeAll(fronts[:min(len(fronts), maxNamedMembers)])
+		c.More = len(fronts) - len(c.Members)
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
 		add(causeKey{kind: causeLowTraffic}, "Traffic is unusually low",
@@ -245,8 +248,10 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, c)
 	}
 	if detail := cs.describeHang(f); detail != "" {
-		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail).
-			withMembers(filterByCondition(f.members, Full))
+		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail)
+		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
+			c = c.withMembers(full) // naming only some would blame them for a common cause
+		}
 		c.Level = LevelErrors
 		all = append(all, c)
 	} else if f.utilization != nil && *f.utilization > warningUtilization && !f.mayHoldLongPolls() {
@@ -268,6 +273,8 @@ func (cs *clusterStatus) describeHang(f *farmStatus) string {
 	switch {
 	case f.traffic.Abandoned > criticalErrorRatio*f.traffic.Requests:
 		return "clients give up waiting for a response"
+	case f.traffic.Hanging > criticalErrorRatio*f.traffic.Requests*rateWindow.Seconds():
+		return "clients wait far longer than usual for pages"
 	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold && cs.uncountedNodes.count == 0 &&
 		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate:
 		return "all slots are in use"

@@ -25,6 +25,8 @@ type Traffic struct {
 
 	// Abandoned counts the requests whose clients left because the farm hangs. They are not Errors.
 	Abandoned uint32
+	// Hanging is the number of clients that are still waiting for a page because the farm hangs.
+	Hanging uint32
 }
 
 // Limits of a [Traffic].
@@ -58,6 +60,7 @@ type TrafficSum struct {
 	Requests, Errors float64
 	Waits            [WaitBuckets]float64
 	Abandoned        float64
+	Hanging          float64 // a number, not a rate
 }
 
 // Add adds one front's traffic to the sum.
@@ -69,6 +72,7 @@ func (s *TrafficSum) Add(t *Traffic) {
 	s.Requests += each * float64(t.Requests)
 	s.Errors += each * float64(t.Errors)
 	s.Abandoned += each * float64(t.Abandoned)
+	s.Hanging += float64(t.Hanging)
 	for i, n := range &t.Waits {
 		s.Waits[i] += each * float64(n)
 	}

@@ -144,10 +144,10 @@
 //	   its status, or a word for the cause, string of at most 32 bytes
 //	8  bitmap of the non-empty buckets of [backhand/gossip/node.WaitBucket], bit 0 for the first
 //	   for each of those: requests whose time to the response headers fell into it, count
-//	   abandoned requests, count; omitted if 0
+//	   abandoned requests and hanging page loads, two counts; omitted if both are 0
 //
 // A record with an empty farm counts maintenance pages, and has their route in place of the member.
-// Releases up to 1.3 skip that record and the count of abandoned requests.
+// Releases up to 1.3 skip that record and the last two counts.
 //
 // Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
 // It is omitted from a part that a single farm fills.

@@ -29,7 +29,7 @@ func TestTrafficEncoding(t *testing.T) {
 func TestAbandonedRequestsAndMaintenancePages(t *testing.T) {
 	n := largestNode()
 	n.Traffic = []node.Traffic{someTraffic("web"), someTraffic("")}
-	n.Traffic[0].Abandoned = 200
+	n.Traffic[0].Abandoned, n.Traffic[0].Hanging = 200, 500
 	got := parseAllWithKeys(t, mustSeal(t, n, nil), nil).Traffic
 	if len(got) != 2 || !slices.Contains(got, n.Traffic[0]) || !slices.Contains(got, n.Traffic[1]) {
 		t.Errorf("got %+v, want %+v", got, n.Traffic)
