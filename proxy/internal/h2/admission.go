@@ -4,28 +4,18 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"backhand/proxy/internal/stream"
 )
 
 // This file charges streams to the Budget, and starts them when it has space.
-
-// Estimates of a stream's memory, in bytes. They include the handler's.
-const (
-	queuedStreamCost = 2 << 10
-	streamCost       = 40 << 10 // stack, request state, member connection and its read buffer
-	openBodyCost     = 24 << 10 // stack and buffer of the goroutine that forwards the body
-	replayCost       = 64 << 10 // the handler keeps a body up to this size for retries
-
-	// connAllowance is what a connection's streams may use outside the budget, both running and
-	// queued. The connection limit accounts for it, as it does for a request in HTTP/1.
-	connAllowance = 128 << 10
-)
 
 // admissionInterval is how often a connection looks for memory that other connections have freed.
 const admissionInterval = 50 * time.Millisecond
 
 // memoryState is a connection's use of the budget.
 type memoryState struct {
-	account        *Account
+	account        *stream.Account
 	runningMemory  int       // sum of Stream.memory over the running streams
 	queuedMemory   int       // and over the queued ones
 	runningUploads int       // running handlers whose request body was incomplete at their start
@@ -38,22 +28,22 @@ type memoryState struct {
 // are mostly idle, so they are charged as data arrives; adjustThrottle withdraws their windows.
 func (s *Stream) runningCost() int {
 	b := &s.body
-	n := streamCost + s.headerSize + s.handlerMemory
+	n := stream.RunningCost + s.headerSize + s.handlerMemory
 	data := b.memory()
-	if read := b.received - int64(b.buffered); read <= replayCost {
+	if read := b.received - int64(b.buffered); read <= stream.ReplayCost {
 		data += int(read)
 	}
 	if b.ended || s.err != nil {
 		return n + data
 	}
-	expected := int64(replayCost + initialWindow)
+	expected := int64(stream.ReplayCost + initialWindow)
 	switch {
 	case s.isDuplex():
 		expected = 0
 	case s.contentLength >= 0:
 		expected = min(expected, s.contentLength)
 	}
-	return n + openBodyCost + max(data, int(expected)+b.windowGrowth)
+	return n + stream.OpenBodyCost + max(data, int(expected)+b.windowGrowth)
 }
 
 func (r *requestInfo) isDuplex() bool { return r.isWebSocket || r.isGRPC }
@@ -66,7 +56,7 @@ func (s *Stream) updateMemory() {
 	case s.started:
 		s.setMemory(s.runningCost())
 	default:
-		s.setMemory(queuedStreamCost + s.headerSize + s.body.memory())
+		s.setMemory(stream.QueuedCost + s.headerSize + s.body.memory())
 	}
 }
 
@@ -75,14 +65,14 @@ func (s *Stream) setMemory(n int) {
 	if s.started {
 		total = &c.runningMemory
 	}
-	before := max(*total, connAllowance)
+	before := max(*total, stream.ConnAllowance)
 	*total, s.memory = *total+n-s.memory, n
-	switch change := max(*total, connAllowance) - before; {
+	switch change := max(*total, stream.ConnAllowance) - before; {
 	case change == 0:
 	case s.started:
-		c.account.add(change)
+		c.account.AddRunning(change)
 	default:
-		c.account.budget.queued.Add(int64(change))
+		c.account.AddQueued(change)
 	}
 }
 
@@ -97,15 +87,15 @@ func (s *Stream) SetHandlerMemory(n int) {
 // canAfford reports whether there is memory to start s. One upload and one other request of each
 // connection need none, so that it makes progress whatever other connections do.
 func (c *Conn) canAfford(s *Stream) bool {
-	running, q := c.runningUploads, quotaUpload
+	running, q := c.runningUploads, stream.QuotaUpload
 	if s.body.ended {
-		running, q = c.runningHandlers-c.runningUploads, quotaRequest
+		running, q = c.runningHandlers-c.runningUploads, stream.QuotaRequest
 	}
 	if running == 0 {
 		return true
 	}
 	cost := s.runningCost()
-	return c.runningMemory+cost <= connAllowance || c.account.allows(cost, q)
+	return c.runningMemory+cost <= stream.ConnAllowance || c.account.Allows(cost, q)
 }
 
 // startStreams starts handlers for queued streams, within the budget and the stream limit. Handlers
@@ -121,7 +111,7 @@ func (c *Conn) startStreams() {
 		default:
 			if waiting = true; !s.delayed {
 				s.delayed = true
-				c.account.budget.delayed.Add(1)
+				c.account.CountDelay()
 			}
 		}
 		return s.started
@@ -158,7 +148,7 @@ func (c *Conn) awaitMemory() {
 	}
 	expired := now.Sub(c.waitingSince) >= c.handler.Limits().StallTimeout
 	for len(c.queuedStreams) > 0 &&
-		(expired || c.queuedMemory > connAllowance && c.account.budget.queueIsFull()) {
+		(expired || c.queuedMemory > stream.ConnAllowance && c.account.QueueIsFull()) {
 		largest := slices.MaxFunc(c.queuedStreams, func(a, b *Stream) int { return cmp.Compare(a.memory, b.memory) })
 		largest.reset(refusedStream, errReset)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/proxy/internal/stream"
+
 	"golang.org/x/net/http2"
 )
 
@@ -16,14 +18,14 @@ const testBudget = 16 << 20
 
 // inBudget runs test with a memory budget of the given size, and checks that all memory is released
 // afterwards.
-func inBudget(t *testing.T, limit int64, test func(t *testing.T, b *Budget)) {
+func inBudget(t *testing.T, limit int64, test func(t *testing.T, b *stream.Budget)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := new(Budget)
+		b := new(stream.Budget)
 		b.SetLimit(limit)
 		t.Cleanup(func() {
-			if b.used.Load() != 0 || b.queued.Load() != 0 || len(b.accounts) != 0 {
-				t.Errorf("at the end: %d used, %d queued, %d accounts", b.used.Load(), b.queued.Load(), len(b.accounts))
+			if used, queued, accounts := b.Usage(); used != 0 || queued != 0 || accounts != 0 {
+				t.Errorf("at the end: %d used, %d queued, %d accounts", used, queued, accounts)
 			}
 		})
 		test(t, b)
@@ -47,7 +49,7 @@ type upload struct {
 }
 
 // newUploader returns a client that has not seen the server's SETTINGS.
-func newUploader(t *testing.T, a *Account, serve func(*Stream)) *uploader {
+func newUploader(t *testing.T, a *stream.Account, serve func(*Stream)) *uploader {
 	return &uploader{
 		client: connect(t, a, serve), connWindow: initialWindow, initialWindow: initialWindow,
 		chunk: make([]byte, maxFrameSize),
@@ -189,7 +191,7 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inBudget(t, testBudget, func(t *testing.T, b *Budget) {
+			inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 				const conns, streams = 6, 100
 				resume := make(chan struct{})
 				var hog []*uploader
@@ -202,8 +204,8 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 				for _, u := range hog {
 					held += u.sent
 				}
-				if held > testBudget*3/4 || b.used.Load() > testBudget || b.Delayed() == 0 {
-					t.Errorf("%d bytes were sent, %d charged, %d streams delayed", held, b.used.Load(), b.Delayed())
+				if used, _, _ := b.Usage(); held > testBudget*3/4 || used > testBudget || b.Delayed() == 0 {
+					t.Errorf("%d bytes were sent, %d charged, %d streams delayed", held, used, b.Delayed())
 				}
 
 				hog[0].open(1, 0)
@@ -230,7 +232,7 @@ func TestFlowControlKeepsUploadsWithinBudget(t *testing.T) {
 }
 
 func TestEveryConnectionProgressesWithoutBudget(t *testing.T) {
-	inBudget(t, 1, func(t *testing.T, b *Budget) {
+	inBudget(t, 1, func(t *testing.T, b *stream.Budget) {
 		u := newUploader(t, b.Open(1), readAndAnswer)
 		u.open(5, 300_000)
 		u.open(5, 100_000, "content-type", "application/grpc")
@@ -243,7 +245,7 @@ func TestEveryConnectionProgressesWithoutBudget(t *testing.T) {
 }
 
 func TestIdleConnectionsUseNoBudget(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *Budget) {
+	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		for client := range uint64(100) {
 			u := newUploader(t, b.Open(client%2), func(s *Stream) {
 				if s.noBody {
@@ -255,14 +257,14 @@ func TestIdleConnectionsUseNoBudget(t *testing.T) {
 			u.open(1, 0)
 			settle(u)
 		}
-		if b.used.Load() != 0 || b.Delayed() != 0 {
-			t.Errorf("%d bytes are charged, and %d streams were delayed", b.used.Load(), b.Delayed())
+		if used, _, _ := b.Usage(); used != 0 || b.Delayed() != 0 {
+			t.Errorf("%d bytes are charged, and %d streams were delayed", used, b.Delayed())
 		}
 	})
 }
 
 func TestQueuedStreamsStartWhenAnotherConnectionFreesMemory(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *Budget) {
+	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		var running atomic.Int64
 		first := newUploader(t, b.Open(1), untilGone)
 		second := newUploader(t, b.Open(1), func(s *Stream) { running.Add(1); untilGone(s) })
@@ -281,7 +283,7 @@ func TestQueuedStreamsStartWhenAnotherConnectionFreesMemory(t *testing.T) {
 }
 
 func TestQueuedStreamsAreRefusedAfterTimeout(t *testing.T) {
-	inBudget(t, 1, func(t *testing.T, b *Budget) {
+	inBudget(t, 1, func(t *testing.T, b *stream.Budget) {
 		u := newUploader(t, b.Open(1), untilGone)
 		u.open(3, 1<<20)
 		settle(u)
@@ -296,14 +298,15 @@ func TestQueuedStreamsAreRefusedAfterTimeout(t *testing.T) {
 }
 
 func TestClientThatIgnoresThrottleIsRefused(t *testing.T) {
-	inBudget(t, 4<<20, func(t *testing.T, b *Budget) {
+	inBudget(t, 4<<20, func(t *testing.T, b *stream.Budget) {
 		c := connect(t, b.Open(1), untilGone)
 		for i := range uint32(200) {
 			c.post(2*i + 1)
 			c.upload(2*i+1, initialWindow)
 		}
 		got := c.hears()
-		if total := b.used.Load() + b.queued.Load(); total > 4<<20 || !strings.Contains(got, "REFUSED_STREAM") {
+		used, queued, _ := b.Usage()
+		if total := used + queued; total > 4<<20 || !strings.Contains(got, "REFUSED_STREAM") {
 			t.Errorf("%d bytes are charged; frames: %.300s", total, got)
 		}
 	})
@@ -332,7 +335,7 @@ func TestWindowGrowsWithRoundTrip(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			inBudget(t, tc.budget, func(t *testing.T, b *Budget) {
+			inBudget(t, tc.budget, func(t *testing.T, b *stream.Budget) {
 				u := newUploader(t, b.Open(1), tc.serve)
 				u.roundTrip = tc.roundTrip
 				u.open(1, 1<<30)
@@ -353,7 +356,7 @@ func TestWindowGrowsWithRoundTrip(t *testing.T) {
 }
 
 func TestGrownWindowShrinksWhenMemoryIsShort(t *testing.T) {
-	inBudget(t, testBudget, func(t *testing.T, b *Budget) {
+	inBudget(t, testBudget, func(t *testing.T, b *stream.Budget) {
 		u := newUploader(t, b.Open(1), readAndAnswer)
 		u.open(1, 1<<30)
 		rounds := func(n int) (inFlight int) {

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"backhand/proxy/internal/stream"
 )
 
 // Transport carries a connection. Calls to Send, Drain and CloseWrite are serialized. The
@@ -112,7 +114,7 @@ type Conn struct {
 }
 
 // NewConn returns a connection on w, from which nothing has been read. The caller must call Serve.
-func (s *Server) NewConn(w Transport, h Handler, a *Account) *Conn {
+func (s *Server) NewConn(w Transport, h Handler, a *stream.Account) *Conn {
 	now := time.Now()
 	c := &Conn{server: s, wire: w, handler: h, idleSince: now, headersSince: now}
 	c.account, c.recvWindow, c.openedAt = a, initialWindow, now
@@ -129,7 +131,7 @@ func (s *Server) NewConn(w Transport, h Handler, a *Account) *Conn {
 func (c *Conn) Serve() error {
 	c.server.workers.addConn()
 	defer c.server.workers.removeConn()
-	defer c.account.close()
+	defer c.account.Close()
 	c.readLoop()
 	c.goroutines.Wait()
 	if c.connErr != nil {

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/proxy/internal/stream"
+
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
@@ -80,14 +82,14 @@ func (c *client) Panicked(r any)  { c.panics <- r }
 func talk(t *testing.T, serve func(*Stream), test func(c *client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, new(Budget).Open(0), serve)
+		c := connect(t, new(stream.Budget).Open(0), serve)
 		c.wants("SETTINGS, 0 WINDOW 16711681, SETTINGS")
 		test(c)
 	})
 }
 
 // connect opens a connection that lasts until the end of the test, and writes the client preface.
-func connect(t *testing.T, a *Account, serve func(*Stream)) *client {
+func connect(t *testing.T, a *stream.Account, serve func(*Stream)) *client {
 	from, to := io.Pipe()
 	c := &client{t: t, to: to, serve: serve, panics: make(chan any, 1000)}
 	c.wire = &memWire{PipeReader: from, closed: make(chan struct{})}

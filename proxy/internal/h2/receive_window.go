@@ -1,6 +1,10 @@
 package h2
 
-import "time"
+import (
+	"time"
+
+	"backhand/proxy/internal/stream"
+)
 
 // This file sizes the flow control windows for request bodies.
 //
@@ -37,7 +41,7 @@ type receiveWindowState struct {
 // refillConnWindow sends WINDOW_UPDATE for the connection if enough of its window is used. A window
 // cannot be taken back from an idle connection, so it is a small part of the free memory.
 func (c *Conn) refillConnWindow() {
-	size := int(min(max(c.account.budget.free()/128, initialWindow)+int64(c.windowGrowth), maxConnWindow))
+	size := int(min(max(c.account.Free()/128, initialWindow)+int64(c.windowGrowth), maxConnWindow))
 	if n := size - c.recvWindow; n >= size/8 {
 		c.growConnWindow(n)
 	}
@@ -60,7 +64,7 @@ func (c *Conn) throttledBytes() int {
 // adjustThrottle reduces the initial stream window while memory is short, and restores it later.
 // waiting reports whether streams wait for memory.
 func (c *Conn) adjustThrottle(waiting bool) {
-	short := waiting || c.runningMemory > connAllowance && !c.account.allows(0, quotaUpload)
+	short := waiting || c.runningMemory > stream.ConnAllowance && !c.account.Allows(0, stream.QuotaUpload)
 	switch {
 	case c.throttledAt.IsZero() && !short:
 		return
@@ -116,7 +120,7 @@ func (s *Stream) updateRecvWindow(resize bool) bool {
 // quarter of it or more. If memory is short, the result is negative.
 func (s *Stream) chooseWindowChange(consumed int) int {
 	b, c := &s.body, s.c
-	if !c.account.allows(0, quotaKeepWindow) {
+	if !c.account.Allows(0, stream.QuotaKeepWindow) {
 		return -min(b.windowGrowth, consumed/2)
 	}
 	size, now := s.windowSize(), time.Now()
@@ -125,7 +129,7 @@ func (s *Stream) chooseWindowChange(consumed int) int {
 		more = max(more, min(size, maxStreamWindow-size, (maxWindowGrowth-c.windowGrowth)/2))
 	}
 	b.windowUpdatedAt = now
-	for more > 0 && !c.account.allows(more, quotaGrowWindow) {
+	for more > 0 && !c.account.Allows(more, stream.QuotaGrowWindow) {
 		more /= 2
 	}
 	return max(more, 0)

@@ -54,35 +54,3 @@ var (
 
 // MaxFieldSection returns the size limit of a block of headers or trailers, encoded or decoded.
 func (l *Limits) MaxFieldSection() int { return l.maxHeaderListSize() }
-
-// Estimates of a stream's memory, in bytes.
-const (
-	QueuedStreamCost = queuedStreamCost
-	StreamCost       = streamCost
-	OpenBodyCost     = openBodyCost
-	ReplayCost       = replayCost
-	ConnAllowance    = connAllowance
-)
-
-// Allows reports whether the client may start a stream that needs n bytes.
-func (a *Account) Allows(n int, isUpload bool) bool {
-	if isUpload {
-		return a.allows(n, quotaUpload)
-	}
-	return a.allows(n, quotaRequest)
-}
-
-// AddRunning changes the memory of the client's running streams by n bytes.
-func (a *Account) AddRunning(n int) { a.add(n) }
-
-// AddQueued changes the memory of the streams that have not started by n bytes.
-func (a *Account) AddQueued(n int) { a.budget.queued.Add(int64(n)) }
-
-// QueueIsFull reports whether the streams that have not started hold too much memory.
-func (a *Account) QueueIsFull() bool { return a.budget.queueIsFull() }
-
-// CountDelay counts a stream that has to wait for memory.
-func (a *Account) CountDelay() { a.budget.delayed.Add(1) }
-
-// Close undoes one call of [Budget.Open].
-func (a *Account) Close() { a.close() }

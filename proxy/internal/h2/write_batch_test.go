@@ -5,6 +5,8 @@ import (
 	"sync"
 	"testing"
 
+	"backhand/proxy/internal/stream"
+
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
@@ -17,7 +19,7 @@ func (c *client) beside() (_ *client, end func()) {
 	o.wire = &memWire{PipeReader: from, closed: make(chan struct{})}
 	o.Framer = http2.NewFramer(&o.unsent, &o.wire.out)
 	o.ReadMetaHeaders = hpack.NewDecoder(maxTableSize, nil)
-	o.conn = c.server.NewConn(o.wire, o, c.conn.account.budget.Open(1))
+	o.conn = c.server.NewConn(o.wire, o, new(stream.Budget).Open(1))
 	var served sync.WaitGroup
 	served.Go(func() { _ = o.conn.Serve() })
 	o.unsent.WriteString(Preface)

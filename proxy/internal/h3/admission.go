@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quic-go/quic-go"
+	"backhand/proxy/internal/stream"
 
-	"backhand/proxy/internal/h2"
+	"github.com/quic-go/quic-go"
 )
 
 // This file charges streams to the budget that they share with HTTP/2. A stream is queued from its
@@ -32,7 +32,7 @@ func (c *Conn) openStream(str *quic.Stream) *Stream {
 	c.mu.Lock()
 	c.streams++
 	s.updateMemory()
-	isFull := c.queuedMemory > h2.ConnAllowance && c.account.QueueIsFull()
+	isFull := c.queuedMemory > stream.ConnAllowance && c.account.QueueIsFull()
 	c.mu.Unlock()
 	if isFull {
 		c.account.CountDelay()
@@ -60,16 +60,16 @@ func (s *Stream) unreadLimit() int {
 
 // runningCost estimates the memory of the stream while its handler runs.
 func (s *Stream) runningCost() int {
-	n := h2.StreamCost + len(s.request.Head) + s.handlerMemory
+	n := stream.RunningCost + len(s.request.Head) + s.handlerMemory
 	switch length := s.request.ContentLength; {
 	case !s.isUpload:
 		return n
 	case s.request.IsDuplex:
-		return n + h2.OpenBodyCost + s.unreadLimit()
+		return n + stream.OpenBodyCost + s.unreadLimit()
 	case length >= 0:
-		return n + h2.OpenBodyCost + int(min(length, int64(h2.ReplayCost+s.unreadLimit())))
+		return n + stream.OpenBodyCost + int(min(length, int64(stream.ReplayCost+s.unreadLimit())))
 	}
-	return n + h2.OpenBodyCost + h2.ReplayCost + s.unreadLimit()
+	return n + stream.OpenBodyCost + stream.ReplayCost + s.unreadLimit()
 }
 
 // updateMemory brings the stream's charge up to date. Conn.mu must be held.
@@ -77,7 +77,7 @@ func (s *Stream) updateMemory() {
 	if s.started {
 		s.setMemory(s.runningCost())
 	} else {
-		s.setMemory(h2.QueuedStreamCost + max(s.headerMemory, len(s.request.Head)) + s.unreadLimit())
+		s.setMemory(stream.QueuedCost + max(s.headerMemory, len(s.request.Head)) + s.unreadLimit())
 	}
 }
 
@@ -88,9 +88,9 @@ func (s *Stream) setMemory(n int) {
 	if s.started {
 		total, add = &c.runningMemory, c.account.AddRunning
 	}
-	before := max(*total, h2.ConnAllowance)
+	before := max(*total, stream.ConnAllowance)
 	*total, s.memory = *total+n-s.memory, n
-	add(max(*total, h2.ConnAllowance) - before)
+	add(max(*total, stream.ConnAllowance) - before)
 }
 
 // charge sets one of the stream's memory estimates to n bytes.
@@ -118,8 +118,12 @@ func (s *Stream) tryStart() bool {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cost := s.runningCost(); *s.running() == 0 || c.runningMemory+cost <= h2.ConnAllowance ||
-		c.account.Allows(cost, s.isUpload) {
+	quota := stream.QuotaRequest
+	if s.isUpload {
+		quota = stream.QuotaUpload
+	}
+	if cost := s.runningCost(); *s.running() == 0 || c.runningMemory+cost <= stream.ConnAllowance ||
+		c.account.Allows(cost, quota) {
 		s.setMemory(0)
 		s.started = true
 		*s.running()++

@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/stream"
 )
 
 // Handler serves the requests of one connection.
@@ -31,7 +32,7 @@ type Handler interface {
 type Conn struct {
 	quic      *quic.Conn
 	handler   Handler
-	account   *h2.Account
+	account   *stream.Account
 	goAway    context.Context // done once GOAWAY is due
 	setGoAway func()
 	bytesSent atomic.Int64 // on all request streams
@@ -48,7 +49,7 @@ type Conn struct {
 }
 
 // NewConn returns a connection whose streams are charged to account, which Serve closes.
-func NewConn(qc *quic.Conn, h Handler, account *h2.Account) *Conn {
+func NewConn(qc *quic.Conn, h Handler, account *stream.Account) *Conn {
 	c := &Conn{quic: qc, handler: h, account: account, idleSince: time.Now(), maxStreamWindow: handshakeOf(qc).maxStreamWindow}
 	c.goAway, c.setGoAway = context.WithCancel(qc.Context())
 	return c

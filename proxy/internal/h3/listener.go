@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/stream"
 )
 
 // Limits on handshakes in progress, per listener.
@@ -41,7 +42,7 @@ const deadPeerTimeout = 30 * time.Second
 type ListenConfig struct {
 	IDPrefix byte     // the first byte of every connection ID
 	ResetKey [32]byte // for stateless resets (RFC 9000, section 10.3)
-	Budget   *h2.Budget
+	Budget   *stream.Budget
 
 	// TLS returns the configuration of the TCP listener, or nil. It is called for each handshake.
 	TLS func() *tls.Config
