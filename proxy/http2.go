@@ -19,6 +19,7 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // h2Conn is an HTTP/2 client connection. It implements h2.Handler.
@@ -70,7 +71,7 @@ func (c *h2Conn) Serve(stream *h2.Stream) {
 }
 
 // Limits returns the current site's limits, so a reload affects open connections.
-func (c *h2Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
+func (c *h2Conn) Limits() *stream.Limits { return &c.s.h.site.Load().http2 }
 
 // StreamRefused implements h2.Handler.
 func (c *h2Conn) StreamRefused() { c.s.logRejected(c.tracked, "proxy.max_streams") }
@@ -78,8 +79,8 @@ func (c *h2Conn) StreamRefused() { c.s.logRejected(c.tracked, "proxy.max_streams
 // Panicked implements h2.Handler.
 func (c *h2Conn) Panicked(r any) { c.s.logPanic(c.tracked, "an HTTP/2 request", r) }
 
-func http2Limits(s *Site) h2.Limits {
-	return h2.Limits{
+func http2Limits(s *Site) stream.Limits {
+	return stream.Limits{
 		MaxStreams:   s.MaxStreams,
 		HeaderLimits: s.Limits, HeaderTimeout: s.ClientHead, KeepAliveTimeout: s.KeepAlive, StallTimeout: s.ClientIdle,
 		WebSocket: slices.ContainsFunc(s.Protocols, func(p string) bool { return strings.EqualFold(p, "websocket") }),

@@ -26,7 +26,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/stream"
 )
 
 // h2 returns a client that connects to the test server with unencrypted HTTP/2.
@@ -386,7 +386,7 @@ func TestRapidReset(t *testing.T) {
 		close(release)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if most.Load() > h2.DefaultMaxStreams || last != 0xb { // ENHANCE_YOUR_CALM
+		if most.Load() > stream.DefaultMaxStreams || last != 0xb { // ENHANCE_YOUR_CALM
 			t.Errorf("%d handlers ran at once; closed with code %#x", most.Load(), last)
 		}
 		if st.s.Stats().Open != 0 {

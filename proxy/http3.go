@@ -15,9 +15,9 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/h3"
 	"backhand/proxy/internal/rate"
+	"backhand/proxy/internal/stream"
 )
 
 // http3State is a server's state for HTTP/3.
@@ -45,7 +45,7 @@ func (s *Server) ServeHTTP3(conn net.PacketConn, idPrefix byte, resetKey [32]byt
 	ln, err := h3.Listen(conn, h3.ListenConfig{
 		IDPrefix: idPrefix, ResetKey: resetKey, Budget: &s.h.connLimiter.streams,
 		TLS:    func() *tls.Config { return s.cfg.Load().tls },
-		Limits: func() *h2.Limits { return &s.h.site.Load().http2 },
+		Limits: func() *stream.Limits { return &s.h.site.Load().http2 },
 		Admit:  s.admitHandshake,
 		HandshakeFailed: func(client net.Addr, err error) {
 			s.badTLS.Add(1)
@@ -176,7 +176,7 @@ func (c *h3Conn) currentInfo() *connInfo {
 }
 
 // Limits returns the current site's limits, so a reload affects open connections.
-func (c *h3Conn) Limits() *h2.Limits { return &c.s.h.site.Load().http2 }
+func (c *h3Conn) Limits() *stream.Limits { return &c.s.h.site.Load().http2 }
 
 // Fault implements h3.Handler.
 func (c *h3Conn) Fault(err error) {

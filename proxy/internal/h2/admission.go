@@ -38,15 +38,13 @@ func (s *Stream) runningCost() int {
 	}
 	expected := int64(stream.ReplayCost + initialWindow)
 	switch {
-	case s.isDuplex():
+	case s.request.IsDuplex():
 		expected = 0
-	case s.contentLength >= 0:
-		expected = min(expected, s.contentLength)
+	case s.request.ContentLength >= 0:
+		expected = min(expected, s.request.ContentLength)
 	}
 	return n + stream.OpenBodyCost + max(data, int(expected)+b.windowGrowth)
 }
-
-func (r *requestInfo) isDuplex() bool { return r.isWebSocket || r.isGRPC }
 
 // updateMemory brings the stream's charge up to date.
 func (s *Stream) updateMemory() {

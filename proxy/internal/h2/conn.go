@@ -33,7 +33,7 @@ type Handler interface {
 	// Serve handles a request in its own goroutine. A stream that it leaves unfinished is reset.
 	Serve(*Stream)
 	// Limits returns the current limits.
-	Limits() *Limits
+	Limits() *stream.Limits
 	// StreamRefused reports a stream beyond Limits.MaxStreams. It must not use the connection.
 	StreamRefused()
 	// Panicked reports a recovered panic. It is called on the panicking goroutine's stack.
@@ -120,7 +120,7 @@ func (s *Server) NewConn(w Transport, h Handler, a *stream.Account) *Conn {
 	c.account, c.recvWindow, c.openedAt = a, initialWindow, now
 	c.decoder.maxSize, c.encoder.maxSize = maxTableSize, maxTableSize
 	c.sendWindow, c.initialSendWindow = initialWindow, initialWindow
-	c.baseMaxStreams = cmp.Or(h.Limits().MaxStreams, DefaultMaxStreams)
+	c.baseMaxStreams = cmp.Or(h.Limits().MaxStreams, stream.DefaultMaxStreams)
 	c.maxStreams = c.baseMaxStreams
 	c.queueServerPreface()
 	return c

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"backhand/proxy/internal/stream"
 )
 
 const warning = "GOAWAY 2147483647 NO_ERROR, PING"
@@ -152,7 +154,7 @@ func TestResetLimitLetsHealthyStreamsFinish(t *testing.T) {
 
 func TestRefusedStreamsAreNotResets(t *testing.T) {
 	talk(t, echo, func(c *client) {
-		for i := range uint32(DefaultMaxStreams + 3000) {
+		for i := range uint32(stream.DefaultMaxStreams + 3000) {
 			c.post(2*i + 1)
 		}
 		c.hears()
@@ -203,7 +205,7 @@ func TestStreamsQueueWhileResetHandlersFillLimit(t *testing.T) {
 		}
 		c.get(999)
 		c.wantsAfter(2*time.Second, "999 200, 999 'hello' END")
-		if n := begun.Load(); n != DefaultMaxStreams+1 {
+		if n := begun.Load(); n != stream.DefaultMaxStreams+1 {
 			t.Errorf("%d streams were served", n)
 		}
 	})
@@ -215,7 +217,7 @@ func TestHPACKBombFailsOnlyItsStream(t *testing.T) {
 		if cap(head) > 4<<10 && err != nil {
 			t.Errorf("%d bytes are held for it", cap(head))
 		}
-		if err == errHeadersTooLarge {
+		if err == stream.ErrHeadersTooLarge {
 			_ = s.WriteHeader(431, nil)
 		} else if bytes.HasSuffix(head, []byte("\r\nA: b\r\n\r\n")) {
 			_ = s.WriteHeader(200, nil)

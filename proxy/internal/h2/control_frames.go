@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"time"
+
+	"backhand/proxy/internal/stream"
 )
 
 // queueServerPreface queues the initial SETTINGS and WINDOW_UPDATE frames.
@@ -14,7 +16,7 @@ func (c *Conn) queueServerPreface() {
 	}
 	lim := c.handler.Limits()
 	set(settingMaxConcurrentStreams, c.maxStreams)
-	set(settingMaxHeaderListSize, lim.maxHeaderListSize())
+	set(settingMaxHeaderListSize, lim.MaxFieldSection())
 	set(settingNoRFC7540Priorities, 1)
 	if lim.WebSocket {
 		set(settingEnableConnectProtocol, 1)
@@ -134,7 +136,7 @@ func (c *Conn) processPriorityUpdate(f *frame) *connError {
 		return newProtocolError("PRIORITY_UPDATE for stream 0")
 	}
 	if s := c.streams.get(id); s != nil {
-		s.urgency = parseUrgency(string(f.payload[4:]))
+		s.request.Urgency = stream.ParseUrgency(string(f.payload[4:]))
 	}
 	return nil
 }

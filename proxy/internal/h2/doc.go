@@ -4,9 +4,9 @@
 //
 // # Memory
 //
-// All connections share a [stream.Budget]. A stream starts when the budget has space for it. Until then it
-// is queued, and its connection is throttled: SETTINGS shrink the initial stream window, so that
-// the client holds back the bodies of queued streams while running ones continue.
+// All connections share a [stream.Budget]. A stream starts when the budget has space for it. Until
+// then it is queued, and its connection is throttled: SETTINGS shrink the initial stream window, so
+// that the client holds back the bodies of queued streams while running ones continue.
 //
 // # Concurrency
 //

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // headerBlock is the block of headers or trailers that is being received.
@@ -36,11 +37,11 @@ func (c *Conn) processHeaders(f *frame) *connError {
 // error, because skipping it would desynchronize the HPACK table.
 func (c *Conn) processHeaderFragment(p []byte, flags byte) *connError {
 	b, lim := &c.block, c.handler.Limits()
-	if b.frameCount++; b.frameCount > max(maxHeaderFrames, lim.maxHeaderListSize()/maxFrameSize+1) {
+	if b.frameCount++; b.frameCount > max(maxHeaderFrames, lim.MaxFieldSection()/maxFrameSize+1) {
 		return &connError{enhanceYourCalm, tooManyHeaderFrames, "too many frames in a header block"}
 	}
 	if b.fragments != nil || flags&flagEndHeaders == 0 {
-		if b.fragments != nil && b.fragments.Len() > lim.maxHeaderListSize() {
+		if b.fragments != nil && b.fragments.Len() > lim.MaxFieldSection() {
 			return &connError{enhanceYourCalm, headersTooLarge, "header block is too large"}
 		}
 		b.fragments = b.fragments.Append(p)
@@ -55,10 +56,10 @@ func (c *Conn) processHeaderFragment(p []byte, flags byte) *connError {
 	return err
 }
 
-func (c *Conn) processHeaderBlock(p []byte, lim *Limits) *connError {
+func (c *Conn) processHeaderBlock(p []byte, lim *stream.Limits) *connError {
 	l := headerListPool.Get().(*headerList)
 	defer l.release()
-	if !c.decoder.decode(p, l, lim.maxHeaderListSize()) {
+	if !c.decoder.decode(p, l, lim.MaxFieldSection()) {
 		return &connError{compressionError, badCompression, "cannot decode the header block"}
 	}
 	id := c.block.streamID
@@ -87,14 +88,14 @@ func (c *Conn) markDropped(id uint32, window int) {
 	c.usefulBytes += int64(min(max(window, 0)+c.throttledBytes(), maxConnWindow) / 8)
 }
 
-func (c *Conn) openStream(l *headerList, lim *Limits) {
+func (c *Conn) openStream(l *headerList, lim *stream.Limits) {
 	s := streamPool.Get().(*Stream)
 	s.c, s.id, s.noBody, s.sendWindow, s.stallTimeout = c, c.block.streamID, c.block.endsStream, c.initialSendWindow, lim.StallTimeout
 	s.changed.L = &c.mu
 	s.body.ended, s.body.recvWindow = c.block.endsStream, initialWindow-c.throttledBytes()
 	// Larger headers grow the buffer, unless they are rejected first.
-	s.http1Headers = socket.NewBuffer(min(l.size, socket.DefaultBufferSize))
-	head, headerErr := s.appendHTTP1Request(s.http1Headers.Data(), l, s.body.ended, lim)
+	s.http1Headers = socket.NewBuffer(min(l.Size, socket.DefaultBufferSize))
+	head, headerErr := s.request.AppendHTTP1(s.http1Headers.Data(), &l.FieldSection, s.body.ended, lim)
 	s.http1Headers.SetData(head)
 	s.headerSize = len(head)
 	s.updateMemory()
@@ -103,12 +104,12 @@ func (c *Conn) openStream(l *headerList, lim *Limits) {
 	}
 	c.streams, c.maxAcceptedID = append(c.streams, streamEntry{s.id, s}), s.id
 	c.queuedStreams = append(c.queuedStreams, s)
-	if s.isWebSocket {
+	if s.request.IsWebSocket {
 		c.adjustLimitForWebSocket()
 	}
 }
 
-func (c *Conn) processTrailers(l *headerList, lim *Limits) *connError {
+func (c *Conn) processTrailers(l *headerList, lim *stream.Limits) *connError {
 	switch s := c.streams.get(c.block.streamID); {
 	case s == nil && c.block.streamID <= c.maxDroppedID:
 	case s == nil && c.block.streamID == c.maxClientStreamID:
@@ -117,10 +118,10 @@ func (c *Conn) processTrailers(l *headerList, lim *Limits) *connError {
 		return newProtocolError("stream ID is lower than an earlier one")
 	case s.body.ended:
 		s.resetForClientError(streamClosed, badProtocol)
-	case !c.block.endsStream || s.isWebSocket:
+	case !c.block.endsStream || s.request.IsWebSocket:
 		s.resetForClientError(protocolError, badRequest)
 	default:
-		trailers, err := convertTrailers(l, lim)
+		trailers, err := l.Trailers(lim)
 		if s.body.trailers = trailers; err != nil {
 			s.rejectRequest(err)
 		}

@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/proxy/internal/stream"
-
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"backhand/proxy/internal/stream"
 )
 
 // memWire is an in-memory transport.
@@ -71,12 +71,12 @@ type client struct {
 	panics chan any
 }
 
-var testLimits = Limits{HeaderTimeout: 10 * time.Second, KeepAliveTimeout: 75 * time.Second, StallTimeout: time.Minute, WebSocket: true}
+var testLimits = stream.Limits{HeaderTimeout: 10 * time.Second, KeepAliveTimeout: 75 * time.Second, StallTimeout: time.Minute, WebSocket: true}
 
-func (c *client) Serve(s *Stream) { c.serve(s) }
-func (c *client) StreamRefused()  {}
-func (c *client) Limits() *Limits { return &testLimits }
-func (c *client) Panicked(r any)  { c.panics <- r }
+func (c *client) Serve(s *Stream)        { c.serve(s) }
+func (c *client) StreamRefused()         {}
+func (c *client) Limits() *stream.Limits { return &testLimits }
+func (c *client) Panicked(r any)         { c.panics <- r }
 
 // talk opens a connection, exchanges the client and server prefaces, and then runs test.
 func talk(t *testing.T, serve func(*Stream), test func(c *client)) {

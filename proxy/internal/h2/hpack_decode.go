@@ -8,68 +8,62 @@ import (
 	"unsafe"
 
 	"golang.org/x/net/http2/hpack"
+
+	"backhand/proxy/internal/stream"
 )
 
 // HPACK (RFC 7541). Only the Huffman code and static table come from x/net, whose decoder and
 // encoder each keep two maps per connection, even when idle, and allocate every literal.
 
-type headerField struct{ name, value string }
-
-// headerFieldOverhead is added to the lengths of name and value to compute a field's HPACK size.
-const headerFieldOverhead = 32
-
-func (f headerField) size() int { return len(f.name) + len(f.value) + headerFieldOverhead }
-
 // staticTable is the HPACK static table. Index 0 is unused.
-var staticTable = func() (t [62]headerField) {
+var staticTable = func() (t [62]stream.Field) {
 	d := hpack.NewDecoder(0, nil)
 	for i := 1; i < len(t); i++ {
 		f, _ := d.DecodeFull([]byte{0x80 | byte(i)})
-		t[i] = headerField{f[0].Name, f[0].Value}
+		t[i] = stream.Field{Name: f[0].Name, Value: f[0].Value}
 	}
 	return t
 }()
 
 type dynamicTable struct {
-	fields        []headerField // oldest first
+	fields        []stream.Field // oldest first
 	size, maxSize int
 }
 
-func (t *dynamicTable) add(f headerField) {
-	t.fields, t.size = append(t.fields, f), t.size+f.size()
+func (t *dynamicTable) add(f stream.Field) {
+	t.fields, t.size = append(t.fields, f), t.size+f.Size()
 	t.resize(t.maxSize)
 }
 
 func (t *dynamicTable) resize(maxSize int) {
 	n := 0
 	for t.maxSize = maxSize; t.size > maxSize; n++ {
-		t.size -= t.fields[n].size()
+		t.size -= t.fields[n].Size()
 	}
 	t.fields = slices.Delete(t.fields, 0, n)
 }
 
-func (t *dynamicTable) lookup(i int) (f headerField, ok bool) {
+func (t *dynamicTable) lookup(i int) (f stream.Field, ok bool) {
 	if i < len(staticTable) {
 		return staticTable[i], i > 0
 	}
 	if i -= len(staticTable); i < len(t.fields) {
 		return t.fields[len(t.fields)-1-i], true
 	}
-	return headerField{}, false
+	return stream.Field{}, false
 }
 
 // headerList is a decoded header block. Its strings may alias the block, and last until release.
 type headerList struct {
-	fields     []headerField
-	size       int          // total size; once it exceeds the limit, further fields are omitted
+	stream.FieldSection
 	huffmanBuf bytes.Buffer // backs the Huffman-decoded strings
 }
 
 var headerListPool = sync.Pool{New: func() any { return new(headerList) }}
 
 func (l *headerList) release() {
-	clear(l.fields)
-	l.fields, l.size = l.fields[:0], 0
+	clear(l.Fields)
+	l.Fields, l.Size = l.Fields[:0], 0
 	l.huffmanBuf.Reset()
 	headerListPool.Put(l)
 }
@@ -79,20 +73,20 @@ func (l *headerList) release() {
 func (t *dynamicTable) decode(block []byte, l *headerList, maxSize int) bool {
 	r := hpackReader{rest: block, huffmanBuf: &l.huffmanBuf}
 	for len(r.rest) > 0 && !r.failed {
-		var f headerField
+		var f stream.Field
 		switch first := r.rest[0]; {
 		case first&0x80 != 0:
 			f = r.lookupIndex(t, r.readInt(7))
 		case first&0x40 != 0:
 			i := r.readInt(6)
 			if f = r.readLiteral(t, i); i == 0 {
-				f.name = strings.Clone(f.name)
+				f.Name = strings.Clone(f.Name)
 			}
-			f.value = strings.Clone(f.value)
+			f.Value = strings.Clone(f.Value)
 			t.add(f)
 		case first&0x20 != 0:
 			size := r.readInt(5)
-			if size > maxTableSize || l.size > 0 {
+			if size > maxTableSize || l.Size > 0 {
 				return false
 			}
 			t.resize(size)
@@ -100,8 +94,8 @@ func (t *dynamicTable) decode(block []byte, l *headerList, maxSize int) bool {
 		default:
 			f = r.readLiteral(t, r.readInt(4))
 		}
-		if l.size <= maxSize {
-			l.fields, l.size = append(l.fields, f), l.size+f.size()
+		if l.Size <= maxSize {
+			l.Add(f)
 		}
 	}
 	return !r.failed
@@ -155,19 +149,19 @@ func (r *hpackReader) readString() string {
 	return unsafe.String(unsafe.SliceData(b), len(b))
 }
 
-func (r *hpackReader) lookupIndex(t *dynamicTable, i int) headerField {
+func (r *hpackReader) lookupIndex(t *dynamicTable, i int) stream.Field {
 	f, ok := t.lookup(i)
 	r.failed = r.failed || !ok
 	return f
 }
 
 // readLiteral reads a literal field. Its name has table index i, or is a literal too if i is 0.
-func (r *hpackReader) readLiteral(t *dynamicTable, i int) (f headerField) {
+func (r *hpackReader) readLiteral(t *dynamicTable, i int) (f stream.Field) {
 	if i == 0 {
-		f.name = r.readString()
+		f.Name = r.readString()
 	} else {
-		f.name = r.lookupIndex(t, i).name
+		f.Name = r.lookupIndex(t, i).Name
 	}
-	f.value = r.readString()
+	f.Value = r.readString()
 	return f
 }

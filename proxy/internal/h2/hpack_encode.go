@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"golang.org/x/net/http2/hpack"
+
+	"backhand/proxy/internal/stream"
 )
 
 // hpackEncoder encodes response headers. Those likely to repeat are indexed and then take one byte.
@@ -48,7 +50,7 @@ func (e *hpackEncoder) beginBlock(b []byte, status int) []byte {
 var staticIndexByName = func() map[string]int {
 	m := map[string]int{}
 	for i, f := range staticTable[1:] {
-		m[f.name] = i + 1
+		m[f.Name] = i + 1
 	}
 	return m
 }()
@@ -77,18 +79,18 @@ func (e *hpackEncoder) appendHeader(b, rawName, value []byte) []byte {
 		return appendRawString(appendLiteralName(b, 0, 4, name), value)
 	}
 	for i, f := range e.fields {
-		if f.value == string(value) && f.name == string(name) {
+		if f.Value == string(value) && f.Name == string(name) {
 			return appendInt(b, 0x80, 7, len(staticTable)+len(e.fields)-1-i)
 		}
 	}
-	if len(name)+len(value)+headerFieldOverhead > e.maxSize*3/4 { // it would evict the rest
+	if len(name)+len(value)+stream.FieldOverhead > e.maxSize*3/4 { // it would evict the rest
 		return appendRawString(appendLiteralName(b, 0, 4, name), value)
 	}
-	f := headerField{string(name), string(value)}
+	f := stream.Field{Name: string(name), Value: string(value)}
 	e.add(f)
 	b = appendLiteralName(b, 0x40, 6, name)
-	if n := int(hpack.HuffmanEncodeLength(f.value)); n < len(value) {
-		return hpack.AppendHuffmanString(appendInt(b, 0x80, 7, n), f.value)
+	if n := int(hpack.HuffmanEncodeLength(f.Value)); n < len(value) {
+		return hpack.AppendHuffmanString(appendInt(b, 0x80, 7, n), f.Value)
 	}
 	return appendRawString(b, value)
 }

@@ -8,17 +8,19 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 	"pgregory.net/rapid"
+
+	"backhand/proxy/internal/stream"
 )
 
-func same(ours []headerField, theirs []hpack.HeaderField) bool {
-	return slices.EqualFunc(ours, theirs, func(a headerField, b hpack.HeaderField) bool { return a == headerField{b.Name, b.Value} })
+func same(ours []stream.Field, theirs []hpack.HeaderField) bool {
+	return slices.EqualFunc(ours, theirs, func(a stream.Field, b hpack.HeaderField) bool { return a == stream.Field{Name: b.Name, Value: b.Value} })
 }
 
-func anyFields(t *rapid.T) (fields []headerField) {
+func anyFields(t *rapid.T) (fields []stream.Field) {
 	for range rapid.IntRange(0, 20).Draw(t, "fields") {
 		name := rapid.SampledFrom([]string{"server", "date", "set-cookie", "x-a", "x-b", strings.Repeat("n", 130)}).Draw(t, "name")
 		size := rapid.SampledFrom([]int{0, 1, 2, 126, 127, 128, 255, 1000, 3000, 5000}).Draw(t, "size")
-		fields = append(fields, headerField{name, strings.Repeat(rapid.SampledFrom([]string{"a", "\xff"}).Draw(t, "octet"), size)})
+		fields = append(fields, stream.Field{Name: name, Value: strings.Repeat(rapid.SampledFrom([]string{"a", "\xff"}).Draw(t, "octet"), size)})
 	}
 	return fields
 }
@@ -36,10 +38,10 @@ func TestHPACKEncodeAgainstXNet(t *testing.T) {
 			status, fields := rapid.SampledFrom([]int{103, 200, 204, 206, 304, 400, 404, 500, 999}).Draw(t, "status"), anyFields(t)
 			b := ours.beginBlock(nil, status)
 			for _, f := range fields {
-				b = ours.appendHeader(b, []byte(strings.ToUpper(f.name)), []byte(f.value))
+				b = ours.appendHeader(b, []byte(strings.ToUpper(f.Name)), []byte(f.Value))
 			}
 			got, err := theirs.DecodeFull(b)
-			if err != nil || !same(append([]headerField{{":status", strconv.Itoa(status)}}, fields...), got) || ours.size > maxTableSize {
+			if err != nil || !same(append([]stream.Field{{Name: ":status", Value: strconv.Itoa(status)}}, fields...), got) || ours.size > maxTableSize {
 				t.Fatalf("%v, %v; the table has %d bytes", got, err, ours.size)
 			}
 			for _, f := range got {
@@ -61,11 +63,11 @@ func TestHPACKDecodeAgainstXNet(t *testing.T) {
 			fields := anyFields(t)
 			text.Reset()
 			for _, f := range fields {
-				_ = theirs.WriteField(hpack.HeaderField{Name: f.name, Value: f.value})
+				_ = theirs.WriteField(hpack.HeaderField{Name: f.Name, Value: f.Value})
 			}
 			l, block := headerListPool.Get().(*headerList), []byte(text.String())
-			if !ours.decode(block, l, 1<<20) || !slices.Equal(l.fields, fields) {
-				t.Fatalf("%q", l.fields)
+			if !ours.decode(block, l, 1<<20) || !slices.Equal(l.Fields, fields) {
+				t.Fatalf("%q", l.Fields)
 			}
 			clear(block) // the table has its own copies
 			l.release()

@@ -3,11 +3,8 @@ package h2
 import (
 	"time"
 
-	"backhand/proxy/h1"
+	"backhand/proxy/internal/stream"
 )
-
-// DefaultMaxStreams is the default of Limits.MaxStreams.
-const DefaultMaxStreams = 250
 
 // Memory limits per connection, in bytes. See also Budget and the window sizes.
 const (
@@ -22,36 +19,6 @@ const (
 	maxQueuedControlFrames = 10_000  // control frames waiting to be written
 	overheadAllowance      = 1 << 20 // by which received bytes / 8 may exceed the useful bytes
 )
-
-// Limits holds the configurable limits.
-type Limits struct {
-	// MaxStreams limits a connection's open streams and its running handlers, including those of
-	// reset streams. It is fixed when the connection opens. 0 means DefaultMaxStreams.
-	MaxStreams int
-
-	HeaderLimits     *h1.Limits    // header limits; nil selects the defaults
-	HeaderTimeout    time.Duration // timeout for the preface and for each header block
-	KeepAliveTimeout time.Duration // timeout for a connection without streams
-	StallTimeout     time.Duration // timeout for a closed flow control window, and for memory
-	WebSocket        bool          // offer WebSockets (RFC 8441)
-}
-
-// maxHeaderListSize returns the size limit of a header block, encoded or decoded. It is slightly
-// above the limit of package h1, so that both HTTP versions get the same error from there.
-func (l *Limits) maxHeaderListSize() int {
-	head := h1.DefaultHead
-	if l.HeaderLimits != nil && l.HeaderLimits.Head > 0 {
-		head = l.HeaderLimits.Head
-	}
-	return head + headerFieldOverhead*l.maxHeaders() + 4<<10
-}
-
-func (l *Limits) maxHeaders() int {
-	if l.HeaderLimits != nil && l.HeaderLimits.Fields > 0 {
-		return l.HeaderLimits.Fields
-	}
-	return h1.DefaultFields
-}
 
 // faultReason classifies the client errors that end a stream or connection.
 type faultReason uint8
@@ -109,7 +76,7 @@ func (c *Conn) checkFloodLimits() *connError {
 // client over budget is asked to reconnect, and one that goes on resetting gets no further streams.
 // In both cases its open streams finish.
 func (c *Conn) countReset() {
-	rate := max(c.baseMaxStreams, DefaultMaxStreams)
+	rate := max(c.baseMaxStreams, stream.DefaultMaxStreams)
 	budget, resetEvery := 4*rate, time.Second/time.Duration(rate)
 	now := time.Now()
 	if earned := now.Sub(c.resetsRefilledAt) / resetEvery; earned >= time.Duration(c.resets) {

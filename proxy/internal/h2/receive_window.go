@@ -91,7 +91,7 @@ func (c *Conn) shiftStreamWindows(delta int) {
 
 // windowSize returns how much unread data the stream may hold.
 func (s *Stream) windowSize() int {
-	if s.isDuplex() && s.c.throttledBytes() > 0 {
+	if s.request.IsDuplex() && s.c.throttledBytes() > 0 {
 		return throttledDuplexWindow + s.body.windowGrowth
 	}
 	return initialWindow + s.body.windowGrowth

@@ -8,6 +8,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // requestBody buffers a request body between the read loop and the stream's handler.
@@ -86,7 +87,7 @@ func (c *Conn) processData(f *frame) *connError {
 		s.resetForClientError(streamClosed, badProtocol)
 	case len(f.payload) > max(s.body.recvWindow+c.throttledBytes(), 0):
 		s.resetForClientError(flowControlError, badFlowControl)
-	case s.contentLength == 0 && len(p) > 0: // the handler would not read it and notice
+	case s.request.ContentLength == 0 && len(p) > 0: // the handler would not read it and notice
 		s.resetForClientError(protocolError, badRequest)
 	default:
 		c.usefulBytes += int64(len(p))
@@ -102,8 +103,8 @@ func (c *Conn) processData(f *frame) *connError {
 func (s *Stream) receiveBody(p []byte, last bool) {
 	b := &s.body
 	b.received, b.ended = b.received+int64(len(p)), last
-	if s.contentLength >= 0 && !b.discarding && (b.received > s.contentLength || last && b.received < s.contentLength) {
-		s.rejectRequest(errBodyLength)
+	if s.request.ContentLength >= 0 && !b.discarding && (b.received > s.request.ContentLength || last && b.received < s.request.ContentLength) {
+		s.rejectRequest(stream.ErrBodyLength)
 	}
 	if b.err == nil && !b.discarding {
 		b.write(p)
@@ -124,7 +125,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	for {
 		n := b.buffered
-		if n > 0 && b.received == s.contentLength && !b.ended {
+		if n > 0 && b.received == s.request.ContentLength && !b.ended {
 			n-- // withhold the last byte until END_STREAM proves that the request is valid
 		}
 		switch {
@@ -136,7 +137,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 			return s.readBuffered(p[:min(n, len(p))])
 		case b.readDeadline.passed():
 			return 0, os.ErrDeadlineExceeded
-		case s.expectsContinue && !s.headersSent && b.received == 0:
+		case s.request.ExpectsContinue && !s.headersSent && b.received == 0:
 			s.appendHeaderBlock(100, nil)
 			c.queuedControlFrames++
 			c.flush()
@@ -169,7 +170,7 @@ func (s *Stream) DiscardBody(n int) bool {
 		return false
 	}
 	b.release()
-	if b.discarding, b.tooLargeToDrain = true, s.contentLength-b.received > int64(n); !b.tooLargeToDrain {
+	if b.discarding, b.tooLargeToDrain = true, s.request.ContentLength-b.received > int64(n); !b.tooLargeToDrain {
 		b.recvWindow += n
 		s.c.queueUint32Frame(windowUpdateFrame, s.id, uint32(n))
 		if missing := n - s.c.recvWindow; missing > 0 {
@@ -209,7 +210,7 @@ func (s *Stream) BodyStarted() bool {
 func (s *Stream) HasUnboundedBody() bool {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	return s.contentLength < 0 && !s.body.ended
+	return s.request.ContentLength < 0 && !s.body.ended
 }
 
 // Trailers returns the request trailers, once Read has returned io.EOF.

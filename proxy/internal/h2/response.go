@@ -8,6 +8,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // SetWriteObserver registers o to be notified while writes wait for the client. o must not use the
@@ -24,7 +25,7 @@ func (s *Stream) WriteHeader(status int, fields []h1.Field) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.wakeNextWriter()
-	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || status == 100 && !s.expectsContinue {
+	if err := s.acquireWriteTurn(false, &stallSnapshot{}); err != nil || status == 100 && !s.request.ExpectsContinue {
 		return err
 	}
 	if s.appendHeaderBlock(status, fields); status >= 200 {
@@ -36,8 +37,8 @@ func (s *Stream) WriteHeader(status int, fields []h1.Field) error {
 // appendHeaderBlock queues response headers, or trailers if status is 0.
 func (s *Stream) appendHeaderBlock(status int, fields []h1.Field) {
 	c := s.c
-	s.expectsContinue = s.expectsContinue && status != 100
-	size := 2 * headerFieldOverhead
+	s.request.ExpectsContinue = s.request.ExpectsContinue && status != 100
+	size := 2 * stream.FieldOverhead
 	for i := range fields {
 		size += len(fields[i].Name) + len(fields[i].Value) + 8
 	}
@@ -136,7 +137,7 @@ func (s *Stream) Finish(trailers []h1.Field) error {
 	if s.closeIfEnded(); s.body.tooLargeToDrain {
 		s.reset(noError, errResponseEnded)
 	}
-	if s.isWebSocket && !s.body.ended {
+	if s.request.IsWebSocket && !s.body.ended {
 		s.resetAfterGrace()
 	}
 	c.flush()
@@ -158,7 +159,7 @@ func (s *Stream) canWrite() bool {
 // nextWriter returns the most urgent waiting stream that can write, oldest first, or nil.
 func (c *Conn) nextWriter() (first *Stream) {
 	for _, s := range c.waitingWriters {
-		if (first == nil || s.urgency < first.urgency) && s.canWrite() {
+		if (first == nil || s.request.Urgency < first.request.Urgency) && s.canWrite() {
 			first = s
 		}
 	}

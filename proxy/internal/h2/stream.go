@@ -8,6 +8,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // Stream is a request and its response. One goroutine may read while another writes, and any may
@@ -18,8 +19,8 @@ type Stream struct {
 	id           uint32
 	http1Headers *socket.Buffer
 	headerErr    *h1.Error // why the request headers were rejected
-	requestInfo
-	body requestBody
+	request      stream.Request
+	body         requestBody
 
 	changed sync.Cond // wakes blocked reads and writes
 	err     error     // non-nil once the stream is aborted
@@ -59,7 +60,7 @@ func (s *Stream) HTTP1Headers() ([]byte, error) {
 }
 
 // IsWebSocket reports whether the request is a WebSocket upgrade, which a 2xx response accepts.
-func (s *Stream) IsWebSocket() bool { return s.isWebSocket }
+func (s *Stream) IsWebSocket() bool { return s.request.IsWebSocket }
 
 // OnAbort arranges for onAbort to be called once if the stream is or becomes aborted. onAbort must
 // not block or use the connection. It replaces the previous function, which is not running and will

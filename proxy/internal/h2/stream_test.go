@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/stream"
 )
 
 func TestRequestBodies(t *testing.T) {
@@ -95,7 +96,7 @@ func TestDiscardedBodyIsNotBufferedOrCompleted(t *testing.T) {
 }
 
 func TestStalledUploadsDoNotBlockOtherStreams(t *testing.T) {
-	const last = 2*DefaultMaxStreams - 1
+	const last = 2*stream.DefaultMaxStreams - 1
 	talk(t, func(s *Stream) {
 		if s.id == last {
 			n, _ := io.Copy(io.Discard, s)

@@ -12,7 +12,7 @@ func (c *Conn) adjustLimitForWebSocket() {
 	}
 	open := 0
 	for _, n := range c.streams {
-		if n.stream.isWebSocket && !n.stream.responseEnded {
+		if n.stream.request.IsWebSocket && !n.stream.responseEnded {
 			open++
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"backhand/proxy/internal/stream"
 )
 
 func (c *client) openWebSocket(id uint32) {
@@ -30,7 +32,7 @@ func TestHalfClosedWebSocketIsResetAfterGrace(t *testing.T) {
 
 func TestWebSocketsLeaveStreamsForPages(t *testing.T) {
 	talk(t, echo, func(c *client) {
-		for i := range uint32(DefaultMaxStreams) {
+		for i := range uint32(stream.DefaultMaxStreams) {
 			c.openWebSocket(2*i + 1)
 		}
 		if got := c.hears(); got != "SETTINGS" {

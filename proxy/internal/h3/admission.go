@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"backhand/proxy/internal/stream"
-
 	"github.com/quic-go/quic-go"
+
+	"backhand/proxy/internal/stream"
 )
 
 // This file charges streams to the budget that they share with HTTP/2. A stream is queued from its
@@ -60,11 +60,11 @@ func (s *Stream) unreadLimit() int {
 
 // runningCost estimates the memory of the stream while its handler runs.
 func (s *Stream) runningCost() int {
-	n := stream.RunningCost + len(s.request.Head) + s.handlerMemory
+	n := stream.RunningCost + len(s.http1Headers) + s.handlerMemory
 	switch length := s.request.ContentLength; {
 	case !s.isUpload:
 		return n
-	case s.request.IsDuplex:
+	case s.request.IsDuplex():
 		return n + stream.OpenBodyCost + s.unreadLimit()
 	case length >= 0:
 		return n + stream.OpenBodyCost + int(min(length, int64(stream.ReplayCost+s.unreadLimit())))
@@ -77,7 +77,7 @@ func (s *Stream) updateMemory() {
 	if s.started {
 		s.setMemory(s.runningCost())
 	} else {
-		s.setMemory(stream.QueuedCost + max(s.headerMemory, len(s.request.Head)) + s.unreadLimit())
+		s.setMemory(stream.QueuedCost + max(s.headerMemory, len(s.http1Headers)) + s.unreadLimit())
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/stream"
 )
 
@@ -21,7 +20,7 @@ type Handler interface {
 	// Serve handles a request. The stream is reset if it returns without having called Finish.
 	Serve(s *Stream)
 	// Limits returns the current limits.
-	Limits() *h2.Limits
+	Limits() *stream.Limits
 	// Fault reports a client error or a limit that ended a stream or the connection.
 	Fault(err error)
 	// Panicked is called on the goroutine of a stream that panicked.
@@ -216,4 +215,4 @@ func (c *Conn) readUniStream(str *quic.ReceiveStream) {
 	// The QPACK streams carry nothing of use, because there is no dynamic table.
 }
 
-func maxStreams(lim *h2.Limits) int { return cmp.Or(lim.MaxStreams, h2.DefaultMaxStreams) }
+func maxStreams(lim *stream.Limits) int { return cmp.Or(lim.MaxStreams, stream.DefaultMaxStreams) }

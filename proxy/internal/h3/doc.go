@@ -1,6 +1,6 @@
 // Package h3 implements the server side of HTTP/3 (RFC 9114) on quic-go's QUIC and QPACK. Like
-// package h2, whose header rules, limits and memory budget it uses, it translates each request's
-// headers to HTTP/1.1.
+// package h2, it uses package stream for its limits and memory budget, and to translate each
+// request's headers to HTTP/1.1.
 //
 // It does not use quic-go's http3.Server, because a proxy needs what that lacks: GOAWAY for a
 // single connection and without rejecting the requests that are on their way, headers in their

@@ -8,7 +8,7 @@ import (
 	"github.com/quic-go/qpack"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/stream"
 )
 
 // Frame types (RFC 9114, section 7.2).
@@ -172,23 +172,25 @@ func (r *frameReader) readPayload() ([]byte, error) {
 
 // readFields reads and decodes the current HEADERS frame. Decoding stops at the size limit, because
 // one byte can stand for a long field.
-func (r *frameReader) readFields(lim *h2.Limits) (*h2.FieldSection, error) {
+func (r *frameReader) readFields(lim *stream.Limits) (*stream.FieldSection, error) {
 	if r.remaining > uint64(lim.MaxFieldSection()) {
-		return nil, h2.ErrHeadersTooLarge
+		return nil, stream.ErrHeadersTooLarge
 	}
 	block, err := r.readPayload()
 	if err != nil {
 		return nil, err
 	}
-	fields := new(h2.FieldSection)
+	fields := new(stream.FieldSection)
 	for decode := qpack.NewDecoder().Decode(block); ; {
 		switch f, err := decode(); {
 		case err == io.EOF:
 			return fields, nil
 		case err != nil:
 			return nil, &connError{decompressionFailed, "cannot decode the headers: " + err.Error()}
-		case !fields.Add(f.Name, f.Value, lim):
-			return nil, h2.ErrHeadersTooLarge
+		default:
+			if fields.Add(stream.Field{Name: f.Name, Value: f.Value}); fields.Size > lim.MaxFieldSection() {
+				return nil, stream.ErrHeadersTooLarge
+			}
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/stream"
 )
 
 // haltingReader alternates between returning a timeout error and returning one byte.
@@ -45,7 +45,7 @@ func describeBody(src io.Reader, length int64) string {
 
 type fixedLimits struct{ Handler }
 
-func (fixedLimits) Limits() *h2.Limits { return &h2.Limits{} }
+func (fixedLimits) Limits() *stream.Limits { return &stream.Limits{} }
 
 // Timeouts and packet boundaries must not change how a stream is read.
 func FuzzRequestBody(f *testing.F) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/stream"
 )
 
@@ -47,7 +46,7 @@ type ListenConfig struct {
 	// TLS returns the configuration of the TCP listener, or nil. It is called for each handshake.
 	TLS func() *tls.Config
 	// Limits returns the current limits.
-	Limits func() *h2.Limits
+	Limits func() *stream.Limits
 	// Admit reports whether to start a handshake beside the given number of others. The address may
 	// be forged.
 	Admit func(client netip.Addr, handshakes int) bool

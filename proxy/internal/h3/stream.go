@@ -10,8 +10,8 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // Stream is one request and its response.
@@ -20,9 +20,10 @@ type Stream struct {
 	quic      *quic.Stream
 	finalSize atomic.Int64 // of the request with its framing; -1 while unknown
 
-	request  h2.Request
-	refused  *h1.Error // why the headers are invalid; may be nil
-	isUpload bool      // a body may follow the headers
+	request      stream.Request
+	http1Headers []byte
+	refused      *h1.Error // why the headers are invalid; may be nil
+	isUpload     bool      // a body may follow the headers
 
 	// These belong to the goroutine that reads the body.
 	in          frameReader
@@ -83,7 +84,8 @@ func (s *Stream) readHeaders() error {
 			return err
 		}
 		s.isUpload = s.mayHaveBody(fields)
-		s.request, s.refused = fields.Request(!s.isUpload, lim)
+		buf := make([]byte, 0, fields.Size)
+		s.http1Headers, s.refused = s.request.AppendHTTP1(buf, fields, !s.isUpload, lim)
 	}
 	if s.refused != nil {
 		s.c.handler.Fault(s.refused)
@@ -97,7 +99,7 @@ const endOfStreamTimeout = time.Second
 
 // mayHaveBody reports whether the request continues after its headers. Unlike in HTTP/2, the end of
 // the stream can arrive separately, and a GET must not reach the member with a chunked body.
-func (s *Stream) mayHaveBody(fields *h2.FieldSection) bool {
+func (s *Stream) mayHaveBody(fields *stream.FieldSection) bool {
 	if s.in.ended || s.finalSize.Load() == s.in.consumed {
 		return false
 	}
@@ -116,7 +118,7 @@ func (s *Stream) mayHaveBody(fields *h2.FieldSection) bool {
 
 // HTTP1Headers returns the request line and headers in HTTP/1.1 syntax. With an error, it returns
 // at most the request line.
-func (s *Stream) HTTP1Headers() ([]byte, *h1.Error) { return s.request.Head, s.refused }
+func (s *Stream) HTTP1Headers() ([]byte, *h1.Error) { return s.http1Headers, s.refused }
 
 // IsWebSocket reports whether the request is a WebSocket upgrade, which a 2xx response accepts.
 func (s *Stream) IsWebSocket() bool { return s.request.IsWebSocket }
@@ -152,7 +154,7 @@ func (s *Stream) readBody(p []byte) (int, error) {
 	for {
 		if !s.inFrame {
 			if err := s.in.nextDefined(); err == io.EOF && s.received.Load() < length {
-				return 0, h2.ErrBodyLength
+				return 0, stream.ErrBodyLength
 			} else if err != nil {
 				return 0, err
 			}
@@ -166,7 +168,7 @@ func (s *Stream) readBody(p []byte) (int, error) {
 				return 0, err
 			}
 		case length >= 0 && s.in.remaining > uint64(length-s.received.Load()):
-			return 0, h2.ErrBodyLength
+			return 0, stream.ErrBodyLength
 		case s.in.remaining > 0:
 			n, err := s.in.Read(p)
 			s.recordReceived(n)

@@ -1,4 +1,4 @@
-package h2
+package stream
 
 import (
 	"crypto/rand"
@@ -10,7 +10,7 @@ import (
 )
 
 // This file translates request headers to HTTP/1.1. It rejects only what would change meaning in
-// translation and what HTTP/2 alone forbids (RFC 9113, section 8). Package h1 validates the rest.
+// translation and what only HTTP/2 and HTTP/3 forbid. Package h1 validates the rest.
 
 // Errors for rejected requests. They are those of package h1 where it has an equivalent.
 var (
@@ -23,14 +23,14 @@ var (
 	errContentLength   = h1Error("content_length")
 	errHeaderName      = h1Error("field_name")
 	errHeaderValue     = h1Error("field_value")
-	errHeadersTooLarge = h1Error("head_size")
+	ErrHeadersTooLarge = h1Error("head_size")
 	errTooManyHeaders  = h1Error("field_count")
 
 	errPseudoHeader = &h1.Error{Status: 400, Reason: "start_line", Text: "A pseudo-header is " +
 		"missing, repeated or unknown."}
 	errConnectionHeader = &h1.Error{Status: 400, Reason: "connection", Text: "Connection-specific " +
 		"headers are allowed only in HTTP/1."}
-	errBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body length does " +
+	ErrBodyLength = &h1.Error{Status: 400, Reason: "content_length", Text: "The body length does " +
 		"not match Content-Length."}
 	errConnectProtocol = &h1.Error{Status: 501, Reason: "method", Text: "CONNECT is not supported for " +
 		"this protocol."}
@@ -45,23 +45,26 @@ func h1Error(reason string) *h1.Error {
 	panic("the codec has no reason " + reason)
 }
 
-// requestInfo is what a stream needs to know from its request headers.
-type requestInfo struct {
-	contentLength   int64 // -1 if unknown
-	urgency         uint8 // RFC 9218; 0 is the most urgent
-	expectsContinue bool  // the client waits for 100 Continue before it sends the body
-	isWebSocket     bool  // DATA frames carry tunnel data instead of a body
+// Request is what a stream needs to know from its request headers.
+type Request struct {
+	ContentLength   int64 // -1 if unknown
+	Urgency         uint8 // RFC 9218; 0 is the most urgent
+	ExpectsContinue bool  // the client waits for 100 Continue before it sends the body
+	IsWebSocket     bool  // DATA frames carry tunnel data instead of a body
 	isGRPC          bool
 }
+
+// IsDuplex reports whether the request body may stay open and idle during the response.
+func (r *Request) IsDuplex() bool { return r.IsWebSocket || r.isGRPC }
 
 // pseudoHeaders holds a request's pseudo-headers. Absent ones are "".
 type pseudoHeaders struct{ method, scheme, authority, path, protocol string }
 
 // parse consumes the leading pseudo-headers of fields and returns the regular headers.
-func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
+func (p *pseudoHeaders) parse(fields []Field) ([]Field, *h1.Error) {
 	for i, f := range fields {
 		var to *string
-		switch f.name {
+		switch f.Name {
 		case ":method":
 			to = &p.method
 		case ":scheme":
@@ -76,11 +79,11 @@ func (p *pseudoHeaders) parse(fields []headerField) ([]headerField, *h1.Error) {
 			return fields[i:], nil // a later pseudo-header is rejected as an invalid name
 		}
 		for _, before := range fields[:i] {
-			if before.name == f.name {
+			if before.Name == f.Name {
 				return nil, errPseudoHeader
 			}
 		}
-		*to = f.value
+		*to = f.Value
 	}
 	return nil, nil
 }
@@ -128,16 +131,16 @@ func hasNoSpaceOrControl(s string) bool {
 	return true
 }
 
-// appendHTTP1Request appends the request line and headers in HTTP/1.1 syntax, and fills in r. ended
-// means that HEADERS had END_STREAM. For a rejected request it appends at most a valid request
+// AppendHTTP1 appends the request line and headers in HTTP/1.1 syntax, and fills in r. ended
+// means that no body follows. For a rejected request it appends at most a valid request
 // line, for logging, and never the final empty line.
-func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, lim *Limits) ([]byte, *h1.Error) {
-	*r = requestInfo{contentLength: -1, urgency: defaultUrgency}
-	if l.size > lim.maxHeaderListSize() {
-		return b, errHeadersTooLarge
+func (r *Request) AppendHTTP1(b []byte, s *FieldSection, ended bool, lim *Limits) ([]byte, *h1.Error) {
+	*r = Request{ContentLength: -1, Urgency: defaultUrgency}
+	if s.Size > lim.MaxFieldSection() {
+		return b, ErrHeadersTooLarge
 	}
 	var p pseudoHeaders
-	fields, err := p.parse(l.fields)
+	fields, err := p.parse(s.Fields)
 	if err != nil {
 		return b, err
 	}
@@ -145,20 +148,20 @@ func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, li
 	if err != nil {
 		return b, err
 	}
-	r.isWebSocket = p.protocol != ""
+	r.IsWebSocket = p.protocol != ""
 	b = h1.AppendRequestLine(b, method, target, "")
 	head, trailers, err := r.appendHeaders(b, p.authority, fields)
 	switch {
 	case err != nil:
 		return b, err
 	// A member would mistake the next request for this one's body.
-	case r.contentLength > 0 && (ended || r.isWebSocket):
-		return b, errBodyLength
-	case r.isWebSocket:
-		r.contentLength, r.expectsContinue = -1, false
+	case r.ContentLength > 0 && (ended || r.IsWebSocket):
+		return b, ErrBodyLength
+	case r.IsWebSocket:
+		r.ContentLength, r.ExpectsContinue = -1, false
 		head = appendWebSocketUpgrade(head)
-	case r.contentLength >= 0 && (ended || !trailers): // trailers require chunked encoding
-		head = h1.AppendContentLength(head, r.contentLength)
+	case r.ContentLength >= 0 && (ended || !trailers): // trailers require chunked encoding
+		head = h1.AppendContentLength(head, r.ContentLength)
 	case !ended && method != "CONNECT":
 		head = h1.AppendField(head, "Transfer-Encoding", "chunked")
 	}
@@ -166,7 +169,7 @@ func (r *requestInfo) appendHTTP1Request(b []byte, l *headerList, ended bool, li
 }
 
 // appendHeaders appends all headers but Content-Length, and reports whether trailers are declared.
-func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerField) (_ []byte, trailers bool, _ *h1.Error) {
+func (r *Request) appendHeaders(b []byte, authority string, fields []Field) (_ []byte, trailers bool, _ *h1.Error) {
 	if authority != "" {
 		b = h1.AppendField(b, "Host", authority)
 	}
@@ -175,20 +178,20 @@ func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerF
 		if err := f.validate(); err != nil {
 			return nil, false, err
 		}
-		switch f.name {
+		switch f.Name {
 		case "host":
-			if sawHost || authority != "" && !strings.EqualFold(f.value, authority) {
+			if sawHost || authority != "" && !strings.EqualFold(f.Value, authority) {
 				return nil, false, errHostRepeated
 			}
 			if sawHost = true; authority != "" {
 				continue
 			}
 		case "content-length":
-			n, err := strconv.ParseUint(f.value, 10, 63)
-			if err != nil || r.contentLength >= 0 {
+			n, err := strconv.ParseUint(f.Value, 10, 63)
+			if err != nil || r.ContentLength >= 0 {
 				return nil, false, errContentLength
 			}
-			r.contentLength = int64(n)
+			r.ContentLength = int64(n)
 			continue
 		case "cookie":
 			if !sawCookie {
@@ -196,25 +199,25 @@ func (r *requestInfo) appendHeaders(b []byte, authority string, fields []headerF
 			}
 			continue
 		case "sec-websocket-key":
-			if r.isWebSocket {
+			if r.IsWebSocket {
 				continue
 			}
 		case "content-type":
-			r.isGRPC = strings.HasPrefix(f.value, "application/grpc") ||
-				strings.HasPrefix(f.value, "application/connect+")
+			r.isGRPC = strings.HasPrefix(f.Value, "application/grpc") ||
+				strings.HasPrefix(f.Value, "application/connect+")
 		case "trailer":
 			trailers = true
 		case "expect":
-			r.expectsContinue = r.expectsContinue || strings.EqualFold(f.value, "100-continue")
+			r.ExpectsContinue = r.ExpectsContinue || strings.EqualFold(f.Value, "100-continue")
 		case "priority":
-			r.urgency = parseUrgency(f.value)
+			r.Urgency = ParseUrgency(f.Value)
 		}
-		b = h1.AppendField(appendCanonicalName(b, f.name), "", f.value)
+		b = h1.AppendField(appendCanonicalName(b, f.Name), "", f.Value)
 	}
 	return b, trailers, nil
 }
 
-// validNameByte marks the bytes that are allowed in an HTTP/2 header name.
+// validNameByte marks the bytes that are allowed in a header name.
 var validNameByte = func() (t [256]bool) {
 	for c := range t {
 		t[c] = h1.ValidToken([]byte{byte(c)}) && (c < 'A' || c > 'Z')
@@ -223,23 +226,23 @@ var validNameByte = func() (t [256]bool) {
 }()
 
 // validate checks that f is allowed as a header or trailer (RFC 9113, section 8.2).
-func (f headerField) validate() *h1.Error {
-	for i := range len(f.name) {
-		if !validNameByte[f.name[i]] {
+func (f Field) validate() *h1.Error {
+	for i := range len(f.Name) {
+		if !validNameByte[f.Name[i]] {
 			return errHeaderName
 		}
 	}
-	switch f.name {
+	switch f.Name {
 	case "":
 		return errHeaderName
 	case "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade":
 		return errConnectionHeader
 	case "te":
-		if f.value != "" && !strings.EqualFold(f.value, "trailers") {
+		if f.Value != "" && !strings.EqualFold(f.Value, "trailers") {
 			return errConnectionHeader
 		}
 	}
-	if !h1.ValidValue([]byte(f.value)) {
+	if !h1.ValidValue([]byte(f.Value)) {
 		return errHeaderValue
 	}
 	return nil
@@ -262,11 +265,11 @@ func appendCanonicalName(b []byte, name string) []byte {
 }
 
 // appendCookie joins fields[0] and later cookie crumbs into one header (RFC 9113, section 8.2.3).
-func appendCookie(b []byte, fields []headerField) []byte {
-	b = append(append(b, "Cookie: "...), fields[0].value...)
+func appendCookie(b []byte, fields []Field) []byte {
+	b = append(append(b, "Cookie: "...), fields[0].Value...)
 	for _, f := range fields[1:] {
-		if f.name == "cookie" {
-			b = append(append(b, "; "...), f.value...)
+		if f.Name == "cookie" {
+			b = append(append(b, "; "...), f.Value...)
 		}
 	}
 	return h1.AppendEnd(b)
@@ -280,27 +283,28 @@ func appendWebSocketUpgrade(b []byte) []byte {
 	return h1.AppendEnd(base64.StdEncoding.AppendEncode(b, key[:]))
 }
 
-func convertTrailers(l *headerList, lim *Limits) ([]h1.Field, *h1.Error) {
+// Trailers validates the section as request trailers, and translates it.
+func (s *FieldSection) Trailers(lim *Limits) ([]h1.Field, *h1.Error) {
 	switch {
-	case l.size > lim.maxHeaderListSize():
-		return nil, errHeadersTooLarge
-	case len(l.fields) > lim.maxHeaders():
+	case s.Size > lim.MaxFieldSection():
+		return nil, ErrHeadersTooLarge
+	case len(s.Fields) > lim.maxHeaders():
 		return nil, errTooManyHeaders
 	}
-	out := make([]h1.Field, len(l.fields))
-	for i, f := range l.fields {
+	out := make([]h1.Field, len(s.Fields))
+	for i, f := range s.Fields {
 		if err := f.validate(); err != nil {
 			return nil, err
 		}
-		out[i] = h1.Field{Name: appendCanonicalName(nil, f.name), Value: []byte(strings.Trim(f.value, " \t")), ID: h1.IDOf(f.name)}
+		out[i] = h1.Field{Name: appendCanonicalName(nil, f.Name), Value: []byte(strings.Trim(f.Value, " \t")), ID: h1.IDOf(f.Name)}
 	}
 	return out, nil
 }
 
 const defaultUrgency = 3
 
-// parseUrgency parses a Priority header value such as "u=1, i" (RFC 9218, section 4).
-func parseUrgency(value string) uint8 {
+// ParseUrgency parses a Priority header value such as "u=1, i" (RFC 9218, section 4).
+func ParseUrgency(value string) uint8 {
 	urgency := uint8(defaultUrgency)
 	for member := range strings.SplitSeq(value, ",") {
 		member, _, _ = strings.Cut(strings.TrimSpace(member), ";")
