@@ -143,24 +143,24 @@ func (s *Server) handleQUICConn(qc *quic.Conn) {
 }
 
 // Serve handles one stream. Its headers pass through the HTTP/1 parser's checks.
-func (c *h3Conn) Serve(stream *h3.Stream) {
+func (c *h3Conn) Serve(st *h3.Stream) {
 	if c.s.isLeaving() || !c.s.http3.enabled.Load() {
 		c.engine.GoAway()
 	}
 	x := c.s.h.newExchange()
 	defer x.release()
 	x.isMultiplexed = true
-	f := &h3Downstream{c: c, x: x, stream: stream}
-	head, refused := stream.HTTP1Headers()
+	d := &h3Downstream{c: c, x: x, stream: st}
+	head, refused := st.HTTP1Headers()
 	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // even if refused, for the log
 	if refused != nil {
 		err = refused
 	}
 	if err != nil {
-		x.rejectMalformed(f, c.currentInfo(), err)
+		x.rejectMalformed(d, c.currentInfo(), err)
 		return
 	}
-	x.serve(f, c.currentInfo())
+	x.serve(d, c.currentInfo())
 }
 
 // currentInfo describes the connection for a new request. A QUIC client can move to another

@@ -27,94 +27,94 @@ var _ interface {
 	memoryCharger
 } = (*h3Downstream)(nil)
 
-func (f *h3Downstream) readBody(p []byte) (int, error) {
-	if f.stream.IsWebSocket() {
+func (d *h3Downstream) readBody(p []byte) (int, error) {
+	if d.stream.IsWebSocket() {
 		return 0, io.EOF // the stream's data belongs to the tunnel
 	}
-	return f.stream.Read(p)
+	return d.stream.Read(p)
 }
 
-func (f *h3Downstream) trailers() []h1.Field                 { return f.stream.Trailers() }
-func (f *h3Downstream) setBodyDeadline(t time.Time)          { f.stream.SetReadDeadline(t) }
-func (f *h3Downstream) hasBufferedBody() bool                { return f.stream.BodyStarted() }
-func (f *h3Downstream) observeWrites(r socket.WriteObserver) { f.stream.SetWriteObserver(r) }
-func (f *h3Downstream) setHandlerMemory(n int)               { f.stream.SetHandlerMemory(n) }
-func (f *h3Downstream) abort()                               { f.stream.Reset(h3.InternalError) }
-func (f *h3Downstream) evict()                               { f.stream.Reset(h3.Cancelled) }
+func (d *h3Downstream) trailers() []h1.Field                 { return d.stream.Trailers() }
+func (d *h3Downstream) setBodyDeadline(t time.Time)          { d.stream.SetReadDeadline(t) }
+func (d *h3Downstream) hasBufferedBody() bool                { return d.stream.BodyStarted() }
+func (d *h3Downstream) observeWrites(o socket.WriteObserver) { d.stream.SetWriteObserver(o) }
+func (d *h3Downstream) setHandlerMemory(n int)               { d.stream.SetHandlerMemory(n) }
+func (d *h3Downstream) abort()                               { d.stream.Reset(h3.InternalError) }
+func (d *h3Downstream) evict()                               { d.stream.Reset(h3.Cancelled) }
 
 // disableKeepAlive does nothing, because an unread body does not affect other streams.
-func (f *h3Downstream) disableKeepAlive() {}
+func (d *h3Downstream) disableKeepAlive() {}
 
-func (f *h3Downstream) stalledFor(now time.Time, _ time.Duration) time.Duration {
-	return f.stream.StalledFor(now)
+func (d *h3Downstream) stalledFor(now time.Time, _ time.Duration) time.Duration {
+	return d.stream.StalledFor(now)
 }
 
-func (f *h3Downstream) watchDisconnect(gone func()) (stop func()) { return f.stream.OnAbort(gone) }
+func (d *h3Downstream) watchDisconnect(gone func()) (stop func()) { return d.stream.OnAbort(gone) }
 
-func (f *h3Downstream) checkResponse(res *h1.Response) error {
-	return checkStreamResponse(f.x, res, f.stream.IsWebSocket())
+func (d *h3Downstream) checkResponse(res *h1.Response) error {
+	return checkStreamResponse(d.x, res, d.stream.IsWebSocket())
 }
 
-func (f *h3Downstream) writeInterim(res *h1.Response) error {
-	f.stream.WriteHeader(res.Status, appendResponseHeaders(nil, res))
-	return f.stream.Flush()
+func (d *h3Downstream) writeInterim(res *h1.Response) error {
+	d.stream.WriteHeader(res.Status, appendResponseHeaders(nil, res))
+	return d.stream.Flush()
 }
 
-func (f *h3Downstream) writeHeader(res *h1.Response, via []byte) error {
-	x, status := f.x, res.Status
-	f.noBody = x.outcome.Method == "HEAD" || status == 204 || status == 304
+func (d *h3Downstream) writeHeader(res *h1.Response, via []byte) error {
+	x, status := d.x, res.Status
+	d.noBody = x.outcome.Method == "HEAD" || status == 204 || status == 304
 	switch {
 	case x.reason == failure.HTTP1Required:
-		f.stream.Reset(h3.VersionFallback)
+		d.stream.Reset(h3.VersionFallback)
 		return nil
 	case status == 101:
 		status = 200 // RFC 9220
 	case x.reason == failure.None:
-		f.stream.SetWriteDeadline(x.timeouts.totalDeadline)
+		d.stream.SetWriteDeadline(x.timeouts.totalDeadline)
 	}
 	own := len(res.Fields) // the outgoing headers are appended, to reuse spare capacity
 	fields := appendResponseHeaders(res.Fields, res)
 	if len(via) > 0 {
 		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
 	}
-	if res.Length >= 0 && status != 204 && !f.isTunnel {
+	if res.Length >= 0 && status != 204 && !d.isTunnel {
 		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(nil, res.Length, 10)})
 	}
 	res.Fields = fields[:own]
-	f.stream.WriteHeader(status, fields[own:])
+	d.stream.WriteHeader(status, fields[own:])
 	return nil
 }
 
-func (f *h3Downstream) write(p []byte) error {
-	if f.noBody {
+func (d *h3Downstream) write(p []byte) error {
+	if d.noBody {
 		return nil
 	}
-	return wrapStreamWriteError(f.x, f.stream.Write(p))
+	return wrapStreamWriteError(d.x, d.stream.Write(p))
 }
 
-func (f *h3Downstream) flush() error { return wrapStreamWriteError(f.x, f.stream.Flush()) }
+func (d *h3Downstream) flush() error { return wrapStreamWriteError(d.x, d.stream.Flush()) }
 
-func (f *h3Downstream) finish(trailers []h1.Field) error {
+func (d *h3Downstream) finish(trailers []h1.Field) error {
 	switch {
-	case f.x.reason == failure.HTTP1Required:
+	case d.x.reason == failure.HTTP1Required:
 		return nil
-	case f.isTunnel:
-		return f.flush()
+	case d.isTunnel:
+		return d.flush()
 	}
-	return wrapStreamWriteError(f.x, f.stream.Finish(trailers))
+	return wrapStreamWriteError(d.x, d.stream.Finish(trailers))
 }
 
-func (f *h3Downstream) beginLocal() (*Server, *trackedConn) {
-	f.stream.MarkLongLived(f.x.site.ClientIdle)
-	return f.c.s, f.c.tracked
+func (d *h3Downstream) beginLocal() (*Server, *trackedConn) {
+	d.stream.MarkLongLived(d.x.site.ClientIdle)
+	return d.c.s, d.c.tracked
 }
 
-func (f *h3Downstream) upgrade() *socket.Stream {
-	f.isTunnel = true
-	f.stream.SetWriteObserver(nil)
-	f.stream.MarkLongLived(f.x.site.TunnelIdle)
+func (d *h3Downstream) upgrade() *socket.Stream {
+	d.isTunnel = true
+	d.stream.SetWriteObserver(nil)
+	d.stream.MarkLongLived(d.x.site.TunnelIdle)
 	end := &socket.Stream{MinReadBuffer: socket.DefaultBufferSize}
-	end.Init(h3StreamConn{f.stream, f.c})
+	end.Init(h3StreamConn{d.stream, d.c})
 	return end
 }
 

@@ -77,7 +77,7 @@ type Server struct {
 	conns connSet
 
 	// serveStream handles an HTTP/2 request. Tests replace it.
-	serveStream func(x *exchange, f downstream, a *connInfo)
+	serveStream func(x *exchange, d downstream, info *connInfo)
 
 	markedLeaving atomic.Bool // see SetLeaving
 	closing       atomic.Bool // Shutdown or Close was called
@@ -237,17 +237,17 @@ type acceptBackoff struct {
 	lastLogged time.Time
 }
 
-func (p *acceptBackoff) reset() { p.delay = 0 }
+func (b *acceptBackoff) reset() { b.delay = 0 }
 
 // wait sleeps before the next retry. It returns false if stop was closed.
-func (p *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
-	p.failures++
-	if now := time.Now(); p.lastLogged.IsZero() || now.Sub(p.lastLogged) >= acceptLogInterval {
-		p.log(err, p.failures)
-		p.lastLogged, p.failures = now, 0
+func (b *acceptBackoff) wait(stop <-chan struct{}, err error) bool {
+	b.failures++
+	if now := time.Now(); b.lastLogged.IsZero() || now.Sub(b.lastLogged) >= acceptLogInterval {
+		b.log(err, b.failures)
+		b.lastLogged, b.failures = now, 0
 	}
-	p.delay = min(max(2*p.delay, minAcceptDelay), maxAcceptDelay)
-	t := time.NewTimer(p.delay)
+	b.delay = min(max(2*b.delay, minAcceptDelay), maxAcceptDelay)
+	t := time.NewTimer(b.delay)
 	defer t.Stop()
 	select {
 	case <-t.C:
