@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/rate"
 	"backhand/proxy/internal/socket"
@@ -47,17 +46,12 @@ func (c *h2Conn) Serve(st *h2.Stream) {
 	x.isMultiplexed = true
 	x.h2 = h2Downstream{c: c, x: x, stream: st}
 	d := &x.h2
-	head, refused := st.HTTP1Headers()
-	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // even if refused, for the log
-	switch {
-	case refused != nil:
-		x.rejectMalformed(d, &c.tracked.info, refused)
-	case err != nil:
+	if err := x.parseStreamRequest(st.HTTP1Headers()); err != nil {
 		x.rejectMalformed(d, &c.tracked.info, err)
-	default:
-		c.s.serveStream(x, d, &c.tracked.info)
-		d.skipBody()
+		return
 	}
+	c.s.serveStream(x, d, &c.tracked.info)
+	d.skipBody()
 }
 
 // Limits returns the current site's limits, so a reload affects open connections.

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"io"
-	"net"
-	"strconv"
 	"time"
 
 	"backhand/proxy/h1"
@@ -14,14 +12,12 @@ import (
 
 // h2Downstream implements downstream for an HTTP/2 stream.
 type h2Downstream struct {
+	streamResponse
 	c              *h2Conn
 	x              *exchange
 	stream         *h2.Stream
-	noBody         bool     // the response has no body
-	remaining      int64    // response bytes, if the length is known
-	discardingBody bool     // the rest of the request body is unwanted
-	isTunnel       bool     // the stream outlives the response
-	lengthBuf      [20]byte // backs the Content-Length value
+	remaining      int64 // response bytes, if the length is known
+	discardingBody bool  // the rest of the request body is unwanted
 }
 
 var _ interface {
@@ -72,30 +68,21 @@ func (d *h2Downstream) writeInterim(res *h1.Response) error {
 }
 
 func (d *h2Downstream) writeHeader(res *h1.Response, via []byte) error {
-	x, status := d.x, res.Status
-	d.noBody = x.outcome.Method == "HEAD" || status == 204 || status == 304
+	x := d.x
+	status := d.begin(x.outcome.Method, res.Status)
 	switch {
 	case x.reason == failure.HTTP1Required:
 		d.stream.Reset(h2.HTTP11Required)
 		return nil
-	case status == 101:
-		status = 200 // RFC 8441, section 5
+	case res.Status == 101: // a tunnel has no total timeout
 	case x.reason == failure.None && !x.timeouts.totalDeadline.IsZero():
 		d.stream.SetWriteDeadline(x.timeouts.totalDeadline)
 	}
 	if res.Framing == h1.FramingLength {
 		d.remaining = res.Length
 	}
-	own := len(res.Fields) // the outgoing headers are appended, to reuse spare capacity
-	fields := appendResponseHeaders(res.Fields, res)
-	if len(via) > 0 {
-		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
-	}
-	if res.Length >= 0 && status != 204 && !d.isTunnel && !d.omitsContentLength() {
-		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(d.lengthBuf[:0], res.Length, 10)})
-	}
-	res.Fields = fields[:own]
-	return wrapStreamWriteError(d.x, d.stream.WriteHeader(status, fields[own:]))
+	fields := d.buildHeaders(res, via, d.omitsContentLength())
+	return wrapStreamWriteError(x, d.stream.WriteHeader(status, fields))
 }
 
 // omitsContentLength reports whether to leave out the length. curl 7 stops reading frames once it
@@ -164,36 +151,10 @@ func (d *h2Downstream) beginLocal() (*Server, *trackedConn) {
 
 func (d *h2Downstream) upgrade() *socket.Stream {
 	d.isTunnel = true
-	d.stream.SetWriteObserver(nil)
-	d.stream.MarkLongLived(d.x.site.TunnelIdle)
-	end := &socket.Stream{MinReadBuffer: socket.DefaultBufferSize}
-	end.Init(streamConn{d.stream, d.c.tracked.nc})
-	return end
+	return newTunnelEnd(h2Tunnel{d.stream}, d.c.tracked.nc, d.x.site.TunnelIdle)
 }
 
-// streamConn adapts a stream to net.Conn: END_STREAM acts as FIN, and RST_STREAM as RST.
-type streamConn struct {
-	stream     *h2.Stream
-	underlying net.Conn
-}
+// h2Tunnel implements tunnelStream.
+type h2Tunnel struct{ *h2.Stream }
 
-func (c streamConn) Read(p []byte) (int, error) { return c.stream.Read(p) }
-
-func (c streamConn) Write(p []byte) (int, error) {
-	if err := c.stream.Write(p); err != nil {
-		return 0, err
-	}
-	return len(p), c.stream.Flush()
-}
-
-func (c streamConn) CloseWrite() error    { return c.stream.Finish(nil) }
-func (c streamConn) Close() error         { c.stream.Reset(h2.Cancel); return nil }
-func (c streamConn) LocalAddr() net.Addr  { return c.underlying.LocalAddr() }
-func (c streamConn) RemoteAddr() net.Addr { return c.underlying.RemoteAddr() }
-
-func (c streamConn) SetReadDeadline(t time.Time) error  { c.stream.SetReadDeadline(t); return nil }
-func (c streamConn) SetWriteDeadline(t time.Time) error { c.stream.SetWriteDeadline(t); return nil }
-func (c streamConn) SetDeadline(t time.Time) error {
-	c.stream.SetReadDeadline(t)
-	return c.SetWriteDeadline(t)
-}
+func (t h2Tunnel) cancel() { t.Reset(h2.Cancel) }

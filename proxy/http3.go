@@ -13,7 +13,6 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/h3"
 	"backhand/proxy/internal/rate"
@@ -151,12 +150,7 @@ func (c *h3Conn) Serve(st *h3.Stream) {
 	defer x.release()
 	x.isMultiplexed = true
 	d := &h3Downstream{c: c, x: x, stream: st}
-	head, refused := st.HTTP1Headers()
-	_, err := h1.ParseRequest(head, x.site.Limits, &x.req) // even if refused, for the log
-	if refused != nil {
-		err = refused
-	}
-	if err != nil {
+	if err := x.parseStreamRequest(st.HTTP1Headers()); err != nil {
 		x.rejectMalformed(d, c.currentInfo(), err)
 		return
 	}

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"io"
-	"net"
-	"strconv"
 	"time"
 
 	"backhand/proxy/h1"
@@ -14,11 +12,10 @@ import (
 
 // h3Downstream implements downstream for an HTTP/3 stream.
 type h3Downstream struct {
-	c        *h3Conn
-	x        *exchange
-	stream   *h3.Stream
-	noBody   bool // the response has no body
-	isTunnel bool // the stream outlives the response
+	streamResponse
+	c      *h3Conn
+	x      *exchange
+	stream *h3.Stream
 }
 
 var _ interface {
@@ -61,27 +58,17 @@ func (d *h3Downstream) writeInterim(res *h1.Response) error {
 }
 
 func (d *h3Downstream) writeHeader(res *h1.Response, via []byte) error {
-	x, status := d.x, res.Status
-	d.noBody = x.outcome.Method == "HEAD" || status == 204 || status == 304
+	x := d.x
+	status := d.begin(x.outcome.Method, res.Status)
 	switch {
 	case x.reason == failure.HTTP1Required:
 		d.stream.Reset(h3.VersionFallback)
 		return nil
-	case status == 101:
-		status = 200 // RFC 9220
+	case res.Status == 101: // a tunnel has no total timeout
 	case x.reason == failure.None:
 		d.stream.SetWriteDeadline(x.timeouts.totalDeadline)
 	}
-	own := len(res.Fields) // the outgoing headers are appended, to reuse spare capacity
-	fields := appendResponseHeaders(res.Fields, res)
-	if len(via) > 0 {
-		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
-	}
-	if res.Length >= 0 && status != 204 && !d.isTunnel {
-		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: strconv.AppendInt(nil, res.Length, 10)})
-	}
-	res.Fields = fields[:own]
-	d.stream.WriteHeader(status, fields[own:])
+	d.stream.WriteHeader(status, d.buildHeaders(res, via, false))
 	return nil
 }
 
@@ -111,35 +98,13 @@ func (d *h3Downstream) beginLocal() (*Server, *trackedConn) {
 
 func (d *h3Downstream) upgrade() *socket.Stream {
 	d.isTunnel = true
-	d.stream.SetWriteObserver(nil)
-	d.stream.MarkLongLived(d.x.site.TunnelIdle)
-	end := &socket.Stream{MinReadBuffer: socket.DefaultBufferSize}
-	end.Init(h3StreamConn{d.stream, d.c})
-	return end
+	return newTunnelEnd(h3Tunnel{d.stream}, d.c.quic, d.x.site.TunnelIdle)
 }
 
-// h3StreamConn adapts a stream to net.Conn.
-type h3StreamConn struct {
-	stream *h3.Stream
-	conn   *h3Conn
-}
+// h3Tunnel implements tunnelStream.
+type h3Tunnel struct{ *h3.Stream }
 
-func (c h3StreamConn) Read(p []byte) (int, error) { return c.stream.Read(p) }
-
-func (c h3StreamConn) Write(p []byte) (int, error) {
-	if err := c.stream.Write(p); err != nil {
-		return 0, err
-	}
-	return len(p), c.stream.Flush()
-}
-
-func (c h3StreamConn) CloseWrite() error    { return c.stream.Finish(nil) }
-func (c h3StreamConn) Close() error         { c.stream.Reset(h3.Cancelled); return nil }
-func (c h3StreamConn) LocalAddr() net.Addr  { return c.conn.quic.LocalAddr() }
-func (c h3StreamConn) RemoteAddr() net.Addr { return c.conn.quic.RemoteAddr() }
-
-func (c h3StreamConn) SetReadDeadline(t time.Time) error { c.stream.SetReadDeadline(t); return nil }
-func (c h3StreamConn) SetDeadline(t time.Time) error     { return c.SetReadDeadline(t) }
+func (t h3Tunnel) cancel() { t.Reset(h3.Cancelled) }
 
 // SetWriteDeadline does nothing, because the stream has its own timeout for writes.
-func (c h3StreamConn) SetWriteDeadline(time.Time) error { return nil }
+func (h3Tunnel) SetWriteDeadline(time.Time) {}

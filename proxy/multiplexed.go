@@ -1,9 +1,8 @@
 package proxy
 
 import (
-	"crypto/sha1"
-	"encoding/base64"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,6 +22,16 @@ func http2Limits(s *Site) stream.Limits {
 		HeaderLimits: s.Limits, HeaderTimeout: s.ClientHead, KeepAliveTimeout: s.KeepAlive, StallTimeout: s.ClientIdle,
 		WebSocket: slices.ContainsFunc(s.Protocols, func(p string) bool { return strings.EqualFold(p, "websocket") }),
 	}
+}
+
+// parseStreamRequest applies the HTTP/1 parser's checks to a stream's translated headers. It parses
+// them even if the translation has rejected the request, so that the log has the request line.
+func (x *exchange) parseStreamRequest(head []byte, rejected *h1.Error) error {
+	_, err := h1.ParseRequest(head, x.site.Limits, &x.req)
+	if rejected != nil {
+		return rejected
+	}
+	return err
 }
 
 // mustSaveMemory reports whether the request is a multiplexed stream and the budget for those is in
@@ -69,23 +78,41 @@ func appendResponseHeaders(fields []h1.Field, res *h1.Response) []h1.Field {
 	return fields
 }
 
+// streamResponse is the state of a response on a multiplexed stream.
+type streamResponse struct {
+	noBody    bool     // the response has no body
+	isTunnel  bool     // the stream outlives the response
+	lengthBuf [20]byte // backs the Content-Length value
+}
+
+// begin records whether the final response has a body, and returns the status to send.
+func (r *streamResponse) begin(method string, status int) int {
+	r.noBody = method == "HEAD" || status == 204 || status == 304
+	if status == 101 {
+		return 200 // RFC 8441, section 5, and RFC 9220
+	}
+	return status
+}
+
+// buildHeaders returns the headers to send. They use the spare capacity of res.Fields.
+func (r *streamResponse) buildHeaders(res *h1.Response, via []byte, omitLength bool) []h1.Field {
+	own := len(res.Fields)
+	fields := appendResponseHeaders(res.Fields, res)
+	if len(via) > 0 {
+		fields = append(fields, h1.Field{Name: viaHeaderName, Value: via})
+	}
+	if res.Length >= 0 && res.Status != 204 && !r.isTunnel && !omitLength {
+		length := strconv.AppendInt(r.lengthBuf[:0], res.Length, 10)
+		fields = append(fields, h1.Field{Name: lengthHeaderName, Value: length})
+	}
+	res.Fields = fields[:own]
+	return fields[own:]
+}
+
 // wrapStreamWriteError distinguishes the total timeout from a slow client.
 func wrapStreamWriteError(x *exchange, err error) error {
 	if err != nil && socket.TimedOut(err) && x.reason == failure.None && x.totalTimeoutPassed(time.Now()) {
 		return failure.New(failure.TotalTimeout, err)
 	}
 	return err
-}
-
-// Package stream presents a WebSocket (RFC 8441, RFC 9220) as an HTTP/1.1 upgrade request.
-
-const webSocketAccept = "Sec-WebSocket-Accept"
-
-// isValidWebSocketAccept verifies the member's handshake (RFC 6455, section 4.1). The client
-// cannot: the proxy chose the key, and the client accepts any 2xx.
-func isValidWebSocketAccept(req *h1.Request, res *h1.Response) bool {
-	key, _ := req.Lookup("Sec-WebSocket-Key")
-	proof, _ := res.Lookup(webSocketAccept)
-	sum := sha1.Sum([]byte(string(key) + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
-	return res.Status == 101 && string(proof) == base64.StdEncoding.EncodeToString(sum[:])
 }

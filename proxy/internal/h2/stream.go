@@ -51,13 +51,8 @@ type Stream struct {
 }
 
 // HTTP1Headers returns the request line and headers in HTTP/1.1 syntax, valid until the handler
-// returns. For a rejected request it returns at most the request line, and an *h1.Error.
-func (s *Stream) HTTP1Headers() ([]byte, error) {
-	if s.headerErr != nil {
-		return s.http1Headers.Data(), s.headerErr
-	}
-	return s.http1Headers.Data(), nil
-}
+// returns. For a rejected request it returns at most the request line, and an error.
+func (s *Stream) HTTP1Headers() ([]byte, *h1.Error) { return s.http1Headers.Data(), s.headerErr }
 
 // IsWebSocket reports whether the request is a WebSocket upgrade, which a 2xx response accepts.
 func (s *Stream) IsWebSocket() bool { return s.request.IsWebSocket }
