@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/cmd/backhand/internal/webconf"
 	"backhand/gossip/node"
 )
 
@@ -14,8 +15,8 @@ const MaxFileSize = 16 << 20
 
 const (
 	maxIncludedFiles    = 100_000
-	maxValidationRounds = 200 // passes that drop invalid settings
-	maxNestingDepth     = 32  // applies to both blocks and includes
+	maxValidationRounds = 200              // passes that drop invalid settings
+	maxNestingDepth     = webconf.MaxDepth // applies to both blocks and includes
 )
 
 // directive is one statement or block of the source. Its query methods accept a nil receiver.
@@ -109,7 +110,7 @@ func (d *directive) rawArg(i int) (word string) {
 	rest := d.source
 	for range i + 2 {
 		text := strings.TrimLeft(rest, " \t\n")
-		_, rest, _ = scanWord(text, "", "")
+		_, rest, _ = webconf.ScanWord(text, "", "")
 		word = text[:len(text)-len(rest)]
 	}
 	return word

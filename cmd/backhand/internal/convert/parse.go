@@ -10,33 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/cmd/backhand/internal/webconf"
 	"backhand/gossip/node"
 )
-
-// scanWord scans the first word of text, up to unquoted whitespace or a byte in ends. It keeps
-// backslashes, which regular expressions need, except before a byte in escaped.
-func scanWord(text, ends, escaped string) (w, rest string, closed bool) {
-	var b strings.Builder
-	var quote byte
-	for i := 0; i < len(text); i++ {
-		switch ch := text[i]; {
-		case ch == '\\' && i+1 < len(text):
-			if i++; strings.IndexByte(escaped, text[i]) < 0 {
-				b.WriteByte(ch)
-			}
-			b.WriteByte(text[i])
-		case i == 0 && (ch == '"' || ch == '\''):
-			quote = ch
-		case quote != 0 && ch == quote:
-			return b.String(), text[i+1:], true
-		case quote == 0 && i > 0 && strings.IndexByte(" \t\n"+ends, ch) >= 0 && text[i-1:i+1] != "${":
-			return b.String(), text[i:], true
-		default:
-			b.WriteByte(ch)
-		}
-	}
-	return b.String(), "", quote == 0
-}
 
 // splitWords returns the words of a line, and the line without its comment.
 func splitWords(line, ends, escaped string) (words []string, _ string) {
@@ -45,7 +21,7 @@ func splitWords(line, ends, escaped string) (words []string, _ string) {
 			return words, line[:len(line)-len(rest)]
 		}
 		var w string
-		w, rest, _ = scanWord(rest, ends, escaped)
+		w, rest, _ = webconf.ScanWord(rest, ends, escaped)
 		words = append(words, w)
 	}
 }
@@ -106,50 +82,35 @@ func parseApache(file, text string) ([]*directive, error) {
 }
 
 func parseNginx(file, text string) ([]*directive, error) {
-	open, line, first := blockStack{{}}, 1, 0
-	var words, shown []string
-	for text != "" {
-		rest := text[1:]
-		switch ch := text[0]; {
-		case ch == ' ' || ch == '\t' || ch == '\n':
-		case ch == '#':
-			_, rest, _ = strings.Cut(text, "\n")
-		case ch == '}' && words != nil:
-			return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
-		case ch == '}' && len(open) > 1:
-			open = open[:len(open)-1]
-		case words == nil && (ch == '}' || ch == ';' || ch == '{'):
-			return nil, fmt.Errorf("%s:%d: unexpected %c: remove it", file, line, ch)
-		case ch == ';' || ch == '{':
-			d := newDirective(file, first, strings.Join(shown, " "), words)
-			// These blocks contain no directives.
-			foreign := ch == '{' && d.matches("types *_by_lua_block")
-			for depth := 1; foreign && depth > 0 && rest != ""; rest = rest[1:] {
-				depth += strings.Count(rest[:1], "{") - strings.Count(rest[:1], "}")
-			}
-			if foreign && d.name == "types" {
-				d.mediaTypes = parseMediaTypes(text[1 : len(text)-len(rest)])
-			}
-			if err := open.add(d, ch == '{' && !foreign); err != nil {
-				return nil, err
-			}
-			words, shown = nil, nil
-		default:
-			w, after, closed := scanWord(text, ";{", `"'\`)
-			if !closed {
-				return nil, fmt.Errorf("%s:%d: a quote is never closed: add the closing quote", file, line)
-			}
-			if words == nil {
-				first = line
-			}
-			words, shown, rest = append(words, w), append(shown, text[:len(text)-len(after)]), after
+	parsed, err := webconf.ParseNginx(text)
+	if e, ok := errors.AsType[*webconf.SyntaxError](err); ok {
+		message := e.Message
+		if e.Block != nil {
+			message = newNginxDirective(file, text, e.Block).text + " " + message
 		}
-		line, text = line+strings.Count(text[:len(text)-len(rest)], "\n"), rest
+		return nil, fmt.Errorf("%s:%d: %s", node.Printable(file), e.Line, message)
 	}
-	if words != nil {
-		return nil, fmt.Errorf("%s:%d: missing ; at the end of %.40q", file, first, words[0])
+	var all []*directive
+	for _, d := range parsed {
+		all = append(all, newNginxDirective(file, text, d))
 	}
-	return open.finish()
+	return all, err
+}
+
+// newNginxDirective converts a directive that was parsed from text, and its children.
+func newNginxDirective(file, text string, parsed *webconf.Directive) *directive {
+	var words, source []string
+	for _, w := range parsed.Words {
+		words, source = append(words, w.Value), append(source, text[w.Begin:w.End])
+	}
+	d := newDirective(file, parsed.Line, strings.Join(source, " "), words)
+	if parsed.IsBlock && d.name == "types" {
+		d.mediaTypes = parseMediaTypes(parsed.RawBody)
+	}
+	for _, child := range parsed.Children {
+		d.children = append(d.children, newNginxDirective(file, text, child))
+	}
+	return d
 }
 
 var haproxySections = strings.Fields("global defaults frontend backend listen userlist peers resolvers mailers cache program ring http-errors fcgi-app log-forward crt-store")
