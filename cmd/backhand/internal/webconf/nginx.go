@@ -2,6 +2,7 @@ package webconf
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -57,6 +58,10 @@ func syntaxErrorf(line int, format string, args ...any) error {
 	return &SyntaxError{Line: line, Message: fmt.Sprintf(format, args...)}
 }
 
+func unclosedError(block *Directive) error {
+	return &SyntaxError{block.Line, "is never closed: add the closing tag or brace", block}
+}
+
 // ParseNginx returns the top-level directives of an nginx file, or a [*SyntaxError].
 func ParseNginx(text string) ([]*Directive, error) {
 	p := nginxParser{text: text, line: 1}
@@ -98,7 +103,7 @@ func (p *nginxParser) parseBlock(parent *Directive, depth int) (children []*Dire
 		case next == "" && parent == nil:
 			return children, nil
 		case next == "":
-			return nil, &SyntaxError{parent.Line, "is never closed: add the closing tag or brace", parent}
+			return nil, unclosedError(parent)
 		case next == "}" && parent != nil:
 			p.advance(1)
 			return children, nil
@@ -132,8 +137,10 @@ func (p *nginxParser) parseDirective(depth int) (d *Directive, err error) {
 	p.advance(1)
 	switch name := strings.ToLower(d.Name()); {
 	case !d.IsBlock:
-	case name == "types", strings.HasSuffix(name, "_by_lua_block"):
-		d.RawBody = p.skipRawBody()
+	case name == "types":
+		err = p.readRawBody(d, typesToken)
+	case strings.HasSuffix(name, "_by_lua_block"):
+		err = p.readRawBody(d, luaToken)
 	case depth >= MaxDepth:
 		err = syntaxErrorf(d.Line, "blocks are nested more than %d deep: close some", MaxDepth)
 	default:
@@ -143,16 +150,33 @@ func (p *nginxParser) parseDirective(depth int) (d *Directive, err error) {
 	return d, err
 }
 
-// skipRawBody consumes and returns the rest of a block that contains no directives.
-func (p *nginxParser) skipRawBody() string {
-	begin := p.offset
-	for depth := 1; depth > 0 && p.rest() != ""; p.advance(1) {
-		switch p.rest()[0] {
-		case '{':
-			depth++
-		case '}':
-			depth--
+// These match braces, and the comments and strings in which braces do not count. Of Lua's long
+// strings and comments, such as [=[text]=], luaToken matches the start and captures the level.
+var (
+	typesToken = regexp.MustCompile(`[{}]|#.*`)
+	luaToken   = regexp.MustCompile(`[{}]|(?:--)?\[(=*)\[|--.*|"(?:\\(?s:.)|[^"\\\n])*"?|'(?:\\(?s:.)|[^'\\\n])*'?`)
+)
+
+// readRawBody reads the rest of a block that contains no directives.
+func (p *nginxParser) readRawBody(d *Directive, token *regexp.Regexp) error {
+	rest := p.rest()
+	for depth := 1; depth > 0; {
+		at := token.FindStringSubmatchIndex(rest)
+		if at == nil {
+			return unclosedError(d)
 		}
+		after := rest[at[1]:]
+		switch {
+		case rest[at[0]] == '{':
+			depth++
+		case rest[at[0]] == '}':
+			depth--
+		case len(at) > 2 && at[2] >= 0:
+			_, after, _ = strings.Cut(after, "]"+rest[at[2]:at[3]]+"]")
+		}
+		rest = after
 	}
-	return p.text[begin:p.offset]
+	d.RawBody = strings.TrimSuffix(p.rest(), rest)
+	p.advance(len(d.RawBody))
+	return nil
 }
