@@ -26,7 +26,7 @@ func splitApacheLine(line string) (directive string, args []string) {
 	return strings.ToLower(words[0]), words[1:]
 }
 
-func scanApache(text string, sites *siteInventory) {
+func scanApache(text string, sites *siteInventory) error {
 	inHTTPSSite := false
 	for line := range strings.Lines(text) {
 		switch directive, args := splitApacheLine(line); directive {
@@ -40,6 +40,7 @@ func scanApache(text string, sites *siteInventory) {
 			sites.certificateFiles = append(sites.certificateFiles, strings.Join(args, " "))
 		}
 	}
+	return nil
 }
 
 func rewriteApache(text string, to ports, keep bool) (string, error) {

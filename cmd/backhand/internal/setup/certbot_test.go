@@ -56,7 +56,9 @@ func TestCheckRenewable(t *testing.T) {
 			{name: "www", names: []string{"www.example.com"}, settings: parseCertbotSettings(tt.renewal)},
 		}}
 		var sites siteInventory
-		scanNginx(tt.nginx, &sites)
+		if err := scanNginx(tt.nginx, &sites); err != nil {
+			t.Fatal(err)
+		}
 		if got := fmt.Sprint(c.checkRenewable(&sites)); !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %s", tt, got)
 		}

@@ -119,7 +119,9 @@ func (m *WebServerMove) readConfiguration(ctx context.Context) (*siteInventory, 
 		if err != nil {
 			return nil, err
 		}
-		m.server.scan(string(text), sites)
+		if err := m.server.scan(string(text), sites); err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
 		m.edits = append(m.edits, fileEdit{file: file, contentByStage: [3]string{stageOriginal: string(text)}})
 	}
 	return sites, nil

@@ -26,8 +26,12 @@ func TestExtraCertificateNamesAreNotSites(t *testing.T) {
 		{"server { listen 443 ssl default_server; server_name _; }", "<VirtualHost _default_:443>", withMail, withMail},
 	} {
 		var nginx, apache siteInventory
-		scanNginx(tt.nginx, &nginx)
-		scanApache(tt.apache, &apache)
+		if err := scanNginx(tt.nginx, &nginx); err != nil {
+			t.Fatal(err)
+		}
+		if err := scanApache(tt.apache, &apache); err != nil {
+			t.Fatal(err)
+		}
 		for _, sites := range []siteInventory{nginx, apache} {
 			if got := strings.Join(sites.namesServedWith(strings.Fields(tt.certificate)), " "); got != tt.want {
 				t.Errorf("%s with %q: got %q, want %q", tt.certificate, sites.httpsNames, got, tt.want)

@@ -7,87 +7,74 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/cmd/backhand/internal/webconf"
 )
 
-var (
-	nginxToken      = regexp.MustCompile(`#.*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[;{}]|(?:\$\{\w+\}|\\.|[^\s;{}])+`)
-	nginxServerPort = regexp.MustCompile(`(\$\{?)server_port\b`)
-)
+var nginxServerPort = regexp.MustCompile(`(\$\{?)server_port\b`)
 
 // nginxBlock is a file or a block in braces.
 type nginxBlock struct {
 	name       string // such as "server"; empty for a file
-	directives []nginxDirective
+	directives []*webconf.Directive
 	end        int // offset of the closing brace
 }
 
-type nginxDirective struct {
-	name       string
-	args       []string // not empty
-	begin, end int      // offsets in the file
+// listNginxBlocks returns the file and all blocks in it.
+func listNginxBlocks(text string) ([]nginxBlock, error) {
+	directives, err := webconf.ParseNginx(text)
+	if err != nil {
+		return nil, err
+	}
+	return appendNginxBlocks(nil, nginxBlock{directives: directives}), nil
 }
 
-// parseNginx returns the file and all blocks in it. It omits directives without arguments.
-func parseNginx(text string) []*nginxBlock {
-	all := []*nginxBlock{{}}
-	open := slices.Clone(all)
-	var words []string
-	begin := 0
-	for _, at := range nginxToken.FindAllStringIndex(text, -1) {
-		token, current := text[at[0]:at[1]], open[len(open)-1]
-		switch {
-		case token[0] == '#':
-			continue
-		case token == "{":
-			b := &nginxBlock{name: strings.Join(words, " "), end: len(text)}
-			all, open = append(all, b), append(open, b)
-		case token == "}":
-			if len(open) > 1 {
-				current.end, open = at[0], open[:len(open)-1]
-			}
-		case token == ";":
-			if len(words) > 1 {
-				current.directives = append(current.directives, nginxDirective{words[0], words[1:], begin, at[1]})
-			}
-		default:
-			if words = append(words, strings.Trim(token, `"'`)); len(words) == 1 {
-				begin = at[0]
-			}
-			continue
+func appendNginxBlocks(all []nginxBlock, b nginxBlock) []nginxBlock {
+	all = append(all, b)
+	for _, d := range b.directives {
+		if d.IsBlock {
+			all = appendNginxBlocks(all, nginxBlock{d.Name(), d.Children, d.End - 1})
 		}
-		words = nil
 	}
 	return all
 }
 
-func (b *nginxBlock) find(name string) []nginxDirective {
-	return slices.DeleteFunc(slices.Clone(b.directives), func(d nginxDirective) bool { return d.name != name })
+// find returns the block's statements that have the name and at least one argument.
+func (b *nginxBlock) find(name string) []*webconf.Directive {
+	return slices.DeleteFunc(slices.Clone(b.directives), func(d *webconf.Directive) bool {
+		return d.IsBlock || len(d.Words) < 2 || d.Name() != name
+	})
 }
 
-func (d nginxDirective) isDefaultServer() bool {
-	return slices.Contains(d.args, "default_server") || slices.Contains(d.args, "default")
+func isDefaultServer(d *webconf.Directive) bool {
+	return slices.Contains(d.Args(), "default_server") || slices.Contains(d.Args(), "default")
 }
 
-func scanNginx(text string, sites *siteInventory) {
-	for _, b := range parseNginx(text) {
+func scanNginx(text string, sites *siteInventory) error {
+	blocks, err := listNginxBlocks(text)
+	if err != nil {
+		return err
+	}
+	for _, b := range blocks {
 		var names []string
 		for _, d := range b.find("server_name") {
-			names = append(names, d.args...)
+			names = append(names, d.Args()...)
 		}
 		sites.names = append(sites.names, names...)
 		for _, d := range b.find("ssl_certificate") {
-			sites.certificateFiles = append(sites.certificateFiles, d.args[0])
+			sites.certificateFiles = append(sites.certificateFiles, d.Args()[0])
 		}
 		for _, d := range b.find("listen") {
-			if isHTTPSAddress(d.args[0]) {
+			if isHTTPSAddress(d.Args()[0]) {
 				sites.httpsNames = append(sites.httpsNames, names...)
 			}
-			if port, _ := (ports{http: 80}).replacementFor(d.args[0]); port != 0 {
+			if port, _ := (ports{http: 80}).replacementFor(d.Args()[0]); port != 0 {
 				sites.port80Names = append(sites.port80Names, names...)
-				sites.hasPort80Default = sites.hasPort80Default || d.isDefaultServer()
+				sites.hasPort80Default = sites.hasPort80Default || isDefaultServer(d)
 			}
 		}
 	}
+	return nil
 }
 
 // textEdit replaces the bytes from begin to end.
@@ -96,16 +83,35 @@ type textEdit struct {
 	text       string
 }
 
-func rewriteNginx(text string, to ports, keep bool) (string, error) {
-	// Applications build URLs from $server_port, as SERVER_PORT for example.
-	text = nginxToken.ReplaceAllStringFunc(text, func(token string) string {
-		if token[0] == '#' {
-			return token
-		}
-		return nginxServerPort.ReplaceAllString(token, "${1}public_port")
-	})
+// usePublicPort replaces $server_port, from which applications build URLs.
+func usePublicPort(text string) (string, error) {
+	blocks, err := listNginxBlocks(text)
+	if err != nil {
+		return "", err
+	}
 	var edits []textEdit
-	for _, b := range parseNginx(text) {
+	for _, b := range blocks {
+		for _, d := range b.directives {
+			for _, w := range d.Words {
+				word := nginxServerPort.ReplaceAllString(text[w.Begin:w.End], "${1}public_port")
+				edits = append(edits, textEdit{w.Begin, w.End, word})
+			}
+		}
+	}
+	return applyEdits(text, edits), nil
+}
+
+func rewriteNginx(text string, to ports, keep bool) (string, error) {
+	text, err := usePublicPort(text)
+	if err != nil {
+		return "", err
+	}
+	blocks, err := listNginxBlocks(text)
+	if err != nil {
+		return "", err
+	}
+	var edits []textEdit
+	for _, b := range blocks {
 		if err := b.checkMovable(to); err != nil {
 			return "", err
 		}
@@ -118,6 +124,11 @@ func rewriteNginx(text string, to ports, keep bool) (string, error) {
 			edits = append(edits, textEdit{b.end, b.end, nginxPublicPortMap(to)})
 		}
 	}
+	return applyEdits(text, edits), nil
+}
+
+// applyEdits returns text with the edits, which must not overlap.
+func applyEdits(text string, edits []textEdit) string {
 	slices.SortFunc(edits, func(a, b textEdit) int { return cmp.Compare(a.begin, b.begin) })
 	var out strings.Builder
 	done := 0
@@ -125,7 +136,7 @@ func rewriteNginx(text string, to ports, keep bool) (string, error) {
 		out.WriteString(text[done:e.begin] + e.text)
 		done = e.end
 	}
-	return out.String() + text[done:], nil
+	return out.String() + text[done:]
 }
 
 func nginxPublicPortMap(to ports) string {
@@ -143,11 +154,12 @@ func (b *nginxBlock) checkMovable(to ports) error {
 	}
 	for _, d := range b.directives {
 		switch {
-		case d.name == "set_real_ip_from", d.name == "real_ip_header":
+		case d.IsBlock, len(d.Words) < 2:
+		case d.Name() == "set_real_ip_from", d.Name() == "real_ip_header":
 			return errRealIPConfigured
-		case d.name == "ssl_verify_client" && d.args[0] != "off" && to.https != 0:
+		case d.Name() == "ssl_verify_client" && d.Args()[0] != "off" && to.https != 0:
 			return errClientCertificates
-		case d.name == "port_in_redirect" && d.args[0] != "off":
+		case d.Name() == "port_in_redirect" && d.Args()[0] != "off":
 			return errors.New("port_in_redirect is on, so redirects would contain the new port")
 		}
 	}
@@ -156,9 +168,9 @@ func (b *nginxBlock) checkMovable(to ports) error {
 
 // moveListens replaces the block's listen directives for each moved port with a single one.
 func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []textEdit, err error) {
-	byPort := map[uint16][]nginxDirective{}
+	byPort := map[uint16][]*webconf.Directive{}
 	for _, d := range b.find("listen") {
-		port, err := to.replacementFor(d.args[0])
+		port, err := to.replacementFor(d.Args()[0])
 		if err != nil {
 			return nil, err
 		}
@@ -168,7 +180,7 @@ func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []text
 	if len(b.find("port_in_redirect")) == 0 {
 		settings = append(settings, "port_in_redirect off;")
 		for _, d := range byPort[0] {
-			if address := d.args[0]; len(byPort) > 1 && !strings.HasPrefix(address, "unix:") &&
+			if address := d.Args()[0]; len(byPort) > 1 && !strings.HasPrefix(address, "unix:") &&
 				!strings.HasSuffix(":"+address, ":443") {
 				return nil, fmt.Errorf("a server block also listens on %s, whose redirects would "+
 					"lose their port: give that port its own block", address)
@@ -187,10 +199,10 @@ func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []text
 		for _, d := range byPort[port] {
 			lines := added
 			if keep {
-				lines = append([]string{text[d.begin:d.end]}, added...)
+				lines = append([]string{text[d.Begin:d.End]}, added...)
 			}
-			indent := leadingWhitespace(text[strings.LastIndexByte(text[:d.begin], '\n')+1:])
-			edits = append(edits, textEdit{d.begin, d.end, strings.Join(lines, "\n"+indent)})
+			indent := leadingWhitespace(text[strings.LastIndexByte(text[:d.Begin], '\n')+1:])
+			edits = append(edits, textEdit{d.Begin, d.End, strings.Join(lines, "\n"+indent)})
 			added, settings = nil, nil
 		}
 	}
@@ -198,10 +210,10 @@ func (b *nginxBlock) moveListens(text string, to ports, keep bool) (edits []text
 }
 
 // mergeNginxListens returns the loopback listen directive that replaces old.
-func mergeNginxListens(old []nginxDirective, port uint16, isHTTPS bool) (string, error) {
+func mergeNginxListens(old []*webconf.Directive, port uint16, isHTTPS bool) (string, error) {
 	words := []string{"listen", fmt.Sprintf("127.0.0.1:%d", port)}
 	for _, d := range old {
-		for _, option := range d.args[1:] {
+		for _, option := range d.Args()[1:] {
 			switch option {
 			case "default_server", "default":
 				option = "default_server"
@@ -211,7 +223,7 @@ func mergeNginxListens(old []nginxDirective, port uint16, isHTTPS bool) (string,
 				}
 				fallthrough
 			case "proxy_protocol", "udp", "quic":
-				return "", fmt.Errorf("listen %s has the option %s", d.args[0], option)
+				return "", fmt.Errorf("listen %s has the option %s", d.Args()[0], option)
 			default:
 				continue // socket options
 			}

@@ -16,6 +16,8 @@ var rewrites = []struct{ name, server, text, want string }{
 	},
 	{"each server", "nginx", "server{listen 80;location /{}}server{listen\r\n'*:80';}", "}}server{listen 127.0.0.1:8080;"},
 	{"comments and strings stay", "nginx", "# don't listen 80;\nreturn 200 '; listen 80;';", "# don't listen 80; return 200 '; listen 80;';"},
+	{"Lua stays", "nginx", "server { access_by_lua_block { f('}', #t) } listen 80; }", "{ f('}', #t) } listen 127.0.0.1:8080;"},
+	{"invalid syntax", "nginx", "server {\nlisten 80 }", "line 2: missing ;"},
 	{"other ports stay", "nginx", "listen 8081; listen 180; listen unix:/x;", "listen 8081; listen 180; listen unix:/x;"},
 	{"a site for this host alone", "nginx", "listen 127.0.0.1:80;", "is not clearly either port 80"},
 	{"the same without port", "nginx", "listen localhost;", "is not clearly either port 80"},
@@ -71,7 +73,7 @@ func FuzzRewrite(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for name, server := range webServers {
-			server.scan(text, new(siteInventory))
+			_ = server.scan(text, new(siteInventory))
 			got, err := server.rewrite(text, ports{9990, 9991}, false)
 			if err == nil && got != text && !strings.Contains(got, ":999") && !strings.Contains(got, "public_port") {
 				t.Errorf("%s loses something and gets no new port: %q", name, got)

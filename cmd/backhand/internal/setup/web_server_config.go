@@ -14,7 +14,7 @@ type webServer struct {
 	filePattern       *regexp.Regexp // extracts the names from that output
 	configTestCommand []string
 	// scan adds the sites of a file to the inventory.
-	scan func(text string, sites *siteInventory)
+	scan func(text string, sites *siteInventory) error
 	// rewrite edits a file to listen on the loopback ports and, if keep is set, still on the old
 	// ones. It also makes the server trust X-Forwarded-For from the agent. Otherwise every client
 	// would appear as 127.0.0.1 and could access local-only resources.
