@@ -1,5 +1,3 @@
-// Package setup prepares a host to join a cluster. It inspects the host, writes its first
-// configuration file, and moves its web server off port 80.
 package setup
 
 import (

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"bufio"
@@ -14,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/sampler"
 )
 
@@ -63,7 +62,7 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 				return client, nil
 			}
 			check, got := findCheck(t.Context(), origin, strings.Fields(c.sites)), ""
-			for line := range strings.Lines(setup.HostConfig{Origin: defaultOriginURL, Check: check}.TOML()) {
+			for line := range strings.Lines(HostConfig{Origin: DefaultOriginURL, Check: check}.TOML()) {
 				if strings.HasPrefix(line, "check") {
 					got += strings.TrimSpace(line)
 				}

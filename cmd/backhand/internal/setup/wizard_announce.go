@@ -1,11 +1,9 @@
-package main
+package setup
 
 import (
 	"fmt"
 	"net/netip"
 	"strconv"
-
-	"backhand/cmd/backhand/internal/setup"
 )
 
 const announceOffer = `The agent can proxy to the web server, which adds overload protection. Or answer "announce":
@@ -19,48 +17,48 @@ manual to:
   - block other clients, which bypass the access rules of the load balancers.
 `
 
-func (s *setupWizard) promptForWebServerPort() error {
+func (w *wizard) promptForWebServerPort() error {
 	for {
-		answer, err := s.prompt("On which port does it serve HTTP?", s.c.String("port"))
+		answer, err := w.prompt("On which port does it serve HTTP?", strconv.Itoa(w.opt.Port))
 		if err != nil {
 			return err
 		}
-		if port, err := strconv.ParseUint(answer, 10, 16); err == nil && port > 0 {
-			s.config.Address = netip.AddrPortFrom(s.config.Address.Addr(), uint16(port))
+		if port := parsePort(answer); port != 0 {
+			w.config.Address = netip.AddrPortFrom(w.config.Address.Addr(), port)
 			return nil
 		}
 	}
 }
 
 // configureAnnouncing sets up an agent that only announces the web server at the host's address.
-func (s *setupWizard) configureAnnouncing() error {
-	w := &s.config
+func (w *wizard) configureAnnouncing() error {
+	cfg := &w.config
 	switch {
-	case w.Balancer || len(w.Shared) > 0:
+	case cfg.Balancer || len(cfg.Shared) > 0:
 		return usagef("setup: an announcing agent cannot be a load balancer: remove --balancer " +
 			"and --shared, or use --origin instead")
-	case s.c.IsSet("origin") || s.c.Bool("move"):
+	case w.opt.HasOrigin || w.opt.Move:
 		return usagef("setup: an announced web server stays at its address: remove --origin and " +
 			"--move, and give its port with --port")
-	case w.NoClients:
+	case cfg.NoClients:
 		return usagef("setup: an announcing agent cannot reject clients: remove --no-clients, " +
 			"and use a firewall")
-	case w.Address.Port() == 443:
+	case cfg.Address.Port() == 443:
 		return usagef("setup: --announce sets up plain HTTP, and port 443 is for HTTPS: see " +
 			"web-servers.md in the manual")
 	}
-	w.Origin = "http://" + w.Address.String()
-	s.portOwner = "" // the agent needs no TCP port
-	switch owner := sanitizeRemoteText(setup.PortOwner(w.Address)); {
+	cfg.Origin = "http://" + cfg.Address.String()
+	w.portOwner = "" // the agent needs no TCP port
+	switch owner := w.env.Sanitize(PortOwner(cfg.Address)); {
 	case owner == "":
-		fmt.Fprintf(s.w, "\nNo web server listens on %v yet. This host gets no requests until "+
-			"one does.\n", w.Address)
-	case !setup.AcceptsConnections(w.Address):
+		fmt.Fprintf(w.out, "\nNo web server listens on %v yet. This host gets no requests until "+
+			"one does.\n", cfg.Address)
+	case !AcceptsConnections(cfg.Address):
 		return fmt.Errorf("setup: nothing was changed, because %s accepts no connections at %v, so "+
-			"load balancers could not reach it: make it listen there, or use --origin", owner, w.Address)
-	case setup.UsesHTTPSPort(owner):
-		fmt.Fprintf(s.w, "\n%s also uses port 443. Load balancers will use only port %d, without "+
-			"TLS.\n", owner, w.Address.Port())
+			"load balancers could not reach it: make it listen there, or use --origin", owner, cfg.Address)
+	case UsesHTTPSPort(owner):
+		fmt.Fprintf(w.out, "\n%s also uses port 443. Load balancers will use only port %d, without "+
+			"TLS.\n", owner, cfg.Address.Port())
 	}
 	return nil
 }

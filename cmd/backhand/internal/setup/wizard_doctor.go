@@ -1,29 +1,26 @@
-package main
+package setup
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	"backhand/gossip/doctor"
 )
 
 // runDoctorChecks prints the report of 'backhand doctor'. Failed checks are not an error, because
 // the host is already set up.
-func (s *setupWizard) runDoctorChecks() error {
-	fmt.Fprintln(s.w, "\n$ backhand doctor --for 3s")
-	var out, errOut bytes.Buffer
-	words := []string{"backhand", "doctor", "--for", "3s", "--json", "--config", s.configPath}
-	code := run(s.c.Context, words, &out, &errOut)
-	var report doctor.Report
-	if err := json.Unmarshal(out.Bytes(), &report); err != nil {
-		return fmt.Errorf("setup: doctor exited with %d: %s", code, strings.TrimSpace(errOut.String()))
+func (w *wizard) runDoctorChecks() error {
+	const duration = 3 * time.Second
+	fmt.Fprintln(w.out, "\n$ backhand doctor --for", duration)
+	report, err := w.env.Doctor(w.ctx, w.opt.ConfigPath, duration)
+	if err != nil {
+		return err
 	}
-	if !s.hasPeers && !s.c.IsSet("keys") {
-		excuseFirstHost(&report, s.config.Origin != "")
+	if !w.hasPeers && !w.opt.HasKeys {
+		excuseFirstHost(report, w.config.Origin != "")
 	}
-	return report.WriteText(s.w)
+	return report.WriteText(w.out)
 }
 
 // excuseFirstHost turns the failures that only mean "no other host yet" into notes.

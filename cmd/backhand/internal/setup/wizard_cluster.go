@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
 	"backhand/status"
 )
@@ -22,47 +21,47 @@ const discoveryDuration = 2500 * time.Millisecond
 
 // compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any load
 // balancer may get a request for any site and send it to any member, so all need the same sites.
-func (s *setupWizard) compareWithCluster() error {
-	if s.generatedKey {
+func (w *wizard) compareWithCluster() error {
+	if w.generatedKey {
 		return nil
 	}
-	peers, err := s.discoverPeers()
+	peers, err := w.discoverPeers()
 	if err != nil {
 		return err
 	}
-	if s.hasPeers = len(peers) > 0; !s.hasPeers && s.config.HTTPSOrigin != "" && s.c.IsSet("keys") {
+	if w.hasPeers = len(peers) > 0; !w.hasPeers && w.config.HTTPSOrigin != "" && w.opt.HasKeys {
 		return httpsRefusal(errors.New("no other host of the cluster was found, so the sites cannot " +
 			"be compared: check --cluster, that the firewalls allow UDP port 4445 and, with --peer, " +
 			"that the other hosts have this one in gossip.peers; or omit --keys on the first host"))
 	}
-	if !s.hasPeers && s.config.HTTPSOrigin == "" {
-		peers = s.listedPeers()
+	if !w.hasPeers && w.config.HTTPSOrigin == "" {
+		peers = w.listedPeers()
 	}
 	for _, peer := range peers {
-		view, err := fetchPeerView(s.c.Context, peer.Addr)
+		view, err := fetchPeerView(w.ctx, peer.Addr)
 		if err == nil {
-			err = s.compareWithPeer(peer.Addr, view)
-		} else if s.config.HTTPSOrigin == "" {
+			err = w.compareWithPeer(peer.Addr, view)
+		} else if w.config.HTTPSOrigin == "" {
 			continue
 		} else {
 			err = fmt.Errorf("its sites cannot be compared, because its status page is not "+
 				"available (%w): add this host to its status.allow", err)
 		}
 		if err != nil {
-			return httpsRefusal(fmt.Errorf("cannot join %s (%v): %s", sanitizeRemoteText(peer.Name),
-				peer.Addr, sanitizeRemoteText(err.Error())))
+			return httpsRefusal(fmt.Errorf("cannot join %s (%v): %s", w.env.Sanitize(peer.Name),
+				peer.Addr, w.env.Sanitize(err.Error())))
 		}
 	}
 	return nil
 }
 
-func (s *setupWizard) discoverPeers() ([]doctor.Answer, error) {
-	keys, err := s.parsed.Keyring()
+func (w *wizard) discoverPeers() ([]doctor.Answer, error) {
+	keys, err := w.parsed.Keyring()
 	if err != nil {
 		return nil, err
 	}
-	facts, err := doctor.Examine(s.c.Context, doctorConfig(s.parsed), doctor.Options{
-		For: discoveryDuration, Page: s.parsed.Status.Path, Keys: keys,
+	facts, err := doctor.Examine(w.ctx, w.env.DoctorConfig(w.parsed), doctor.Options{
+		For: discoveryDuration, Page: w.parsed.Status.Path, Keys: keys,
 		Agent: func(context.Context) (*doctor.Agent, error) { return nil, errors.New("not started yet") },
 	})
 	if err != nil {
@@ -73,10 +72,10 @@ func (s *setupWizard) discoverPeers() ([]doctor.Answer, error) {
 
 // listedPeers returns the other hosts of --peer. They may be running although no beats arrive,
 // because an agent sends beats only to the hosts in its own gossip.peers.
-func (s *setupWizard) listedPeers() (peers []doctor.Answer) {
-	for _, text := range s.c.StringSlice("peer") {
-		if ip, err := netip.ParseAddr(text); err == nil && ip != s.config.Address.Addr() {
-			peers = append(peers, doctor.Answer{Name: "the peer", Addr: netip.AddrPortFrom(ip, s.config.Address.Port())})
+func (w *wizard) listedPeers() (peers []doctor.Answer) {
+	for _, text := range w.opt.Peers {
+		if ip, err := netip.ParseAddr(text); err == nil && ip != w.config.Address.Addr() {
+			peers = append(peers, doctor.Answer{Name: "the peer", Addr: netip.AddrPortFrom(ip, w.config.Address.Port())})
 		}
 	}
 	return peers
@@ -102,17 +101,17 @@ func fetchPeerView(ctx context.Context, peer netip.AddrPort) (*status.View, erro
 	return view, json.NewDecoder(io.LimitReader(res.Body, maxViewSize)).Decode(view)
 }
 
-func (s *setupWizard) compareWithPeer(peer netip.AddrPort, view *status.View) error {
+func (w *wizard) compareWithPeer(peer netip.AddrPort, view *status.View) error {
 	routes := func(farm string) bool {
 		return slices.ContainsFunc(view.Routes, func(r status.RouteView) bool { return r.Farm == farm })
 	}
 	serves := func(farm string) bool {
 		return slices.ContainsFunc(view.Rows, func(r status.Row) bool { return r.Self && r.Farm == farm })
 	}
-	farm, httpsFarm := s.config.Farm, s.config.HTTPSFarm()
+	farm, httpsFarm := w.config.Farm, w.config.HTTPSFarm()
 	peerHasHTTPS := routes(httpsFarm) || serves(httpsFarm)
-	switch hasHTTPS := s.config.HTTPSOrigin != ""; {
-	case s.config.Announce && peerHasHTTPS:
+	switch hasHTTPS := w.config.HTTPSOrigin != ""; {
+	case w.config.Announce && peerHasHTTPS:
 		return errors.New("it has a farm for HTTPS, and an announcing agent can announce only one " +
 			"port: use --origin and --move instead")
 	case !hasHTTPS && peerHasHTTPS:
@@ -124,23 +123,23 @@ func (s *setupWizard) compareWithPeer(peer netip.AddrPort, view *status.View) er
 	case !peerHasHTTPS:
 		return nil
 	}
-	at := setup.Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
+	at := Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
 	if serves(httpsFarm) {
 		for _, c := range view.Certificates {
-			extra, err := s.move.CompareCertificate(s.c.Context, c.Names, at)
+			extra, err := w.move.CompareCertificate(w.ctx, c.Names, at)
 			if err != nil {
 				return err
 			}
 			if len(extra) > 0 {
-				fmt.Fprintf(s.w, "The certificate of %v also has the names %s. This host cannot serve "+
-					"HTTPS for them.\n", peer.Addr(), sanitizeRemoteText(strings.Join(extra, ", ")))
+				fmt.Fprintf(w.out, "The certificate of %v also has the names %s. This host cannot serve "+
+					"HTTPS for them.\n", peer.Addr(), w.env.Sanitize(strings.Join(extra, ", ")))
 			}
 		}
 	}
 	if !routes(httpsFarm) {
 		return nil
 	}
-	if err := s.move.CompareHTTPSSites(s.c.Context, at); err != nil {
+	if err := w.move.CompareHTTPSSites(w.ctx, at); err != nil {
 		return fmt.Errorf("its sites differ from this host's: %w", err)
 	}
 	return nil

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
@@ -29,28 +28,28 @@ var checkPaths = []string{"/", "/health", "/healthz", "/up"}
 
 // chooseChecks adds a health check for each origin that passes one. It asks no question, so that
 // scripted answers keep their order.
-func (s *setupWizard) chooseChecks() error {
-	for _, serve := range s.parsed.Serve {
-		check, isHTTPS := &s.config.Check, serve.Farm == s.config.HTTPSFarm()
+func (w *wizard) chooseChecks() error {
+	for _, serve := range w.parsed.Serve {
+		check, isHTTPS := &w.config.Check, serve.Farm == w.config.HTTPSFarm()
 		switch {
-		case isHTTPS && s.config.HTTPSOrigin != "":
-			check = &s.config.HTTPSCheck
-		case serve.Farm != s.config.Farm || s.config.Origin == "":
+		case isHTTPS && w.config.HTTPSOrigin != "":
+			check = &w.config.HTTPSCheck
+		case serve.Farm != w.config.Farm || w.config.Origin == "":
 			continue // from an included file
 		}
 		origin, address := sampler.OriginConfig{URL: serve.Origin}, node.HostPort(serve.Origin)
-		if s.move != nil {
-			if address = s.move.CurrentEndpoint().HTTP; isHTTPS {
-				address = s.move.CurrentEndpoint().HTTPS
+		if w.move != nil {
+			if address = w.move.CurrentEndpoint().HTTP; isHTTPS {
+				address = w.move.CurrentEndpoint().HTTPS
 			}
 			origin.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, network, address)
 			}
 		}
-		*check = findCheck(s.c.Context, origin, siteNamesAt(s.c.Context, address))
-		fmt.Fprintf(s.w, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
+		*check = findCheck(w.ctx, origin, siteNamesAt(w.ctx, address))
+		fmt.Fprintf(w.out, "\nHealth check for the farm %s: %s\n", serve.Farm, describeCheck(*check))
 	}
-	return s.validateConfig()
+	return w.validateConfig()
 }
 
 // siteNamesAt returns the host names of the local web server that has the port of address.
@@ -60,10 +59,10 @@ func siteNamesAt(ctx context.Context, address string) []string {
 	if _, isSocket := node.SocketPath(address); isSocket || err != nil {
 		return nil
 	}
-	return setup.SiteNames(ctx, setup.PortOwner(netip.AddrPortFrom(setup.Loopback, uint16(port))))
+	return SiteNames(ctx, PortOwner(netip.AddrPortFrom(Loopback, uint16(port))))
 }
 
-func describeCheck(c setup.Check) string {
+func describeCheck(c Check) string {
 	request := "GET " + c.Path
 	if c.Host != "" {
 		request += " for " + c.Host
@@ -82,7 +81,7 @@ func describeCheck(c setup.Check) string {
 
 // findCheck returns a check that the origin passes, or the zero Check. If the web server has named
 // sites, it tries only those, because the default site is then rarely the application.
-func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) setup.Check {
+func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) Check {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
 	hosts := sites
@@ -105,12 +104,12 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string)
 		for _, origin.Check = range checkPaths {
 			for _, origin.Host = range hosts {
 				if passesCheck(ctx, origin) {
-					return setup.Check{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
+					return Check{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
 				}
 			}
 		}
 	}
-	return setup.Check{}
+	return Check{}
 }
 
 // passesCheck tries a check with the code that the agent uses.

@@ -1,0 +1,74 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"backhand/agent/config"
+	"backhand/gossip/doctor"
+)
+
+// DefaultOriginURL is where setup looks for a web server, and where it offers to move one.
+const DefaultOriginURL = "http://127.0.0.1:8080"
+
+// Options holds the flags of 'backhand setup', whose help describes them.
+type Options struct {
+	ConfigPath    string // absolute
+	Cluster, Farm string
+	Address       string
+	Port          int
+	Peers         []string
+
+	Balancer            bool
+	Shared              []string
+	Origin              string
+	Announce, NoClients bool
+
+	Keys   string
+	NoKeys bool
+
+	Move, Start, DryRun bool
+
+	// These report whether the flag was given, even with its default value.
+	HasCluster, HasFarm, HasOrigin, HasKeys bool
+}
+
+// Env connects the wizard to the terminal and to the other commands. No field may be nil.
+type Env struct {
+	Stdin      io.Reader
+	Stdout     io.Writer
+	IsTerminal bool // Stdin is a terminal
+
+	ServiceConfigPath string // the file that backhand.service reads
+	KeyFileHeader     string // the comment that starts a new key file
+
+	// Sanitize makes untrusted text safe to print.
+	Sanitize func(string) string
+	// Check runs 'backhand check' and prints its output.
+	Check func(ctx context.Context, file string) error
+	// Doctor runs 'backhand doctor' for the duration d.
+	Doctor func(ctx context.Context, file string, d time.Duration) (*doctor.Report, error)
+	// DoctorConfig extracts the settings that are needed to look for other hosts.
+	DoctorConfig func(*config.Config) doctor.Config
+	// GuardMove calls move. A signal must cancel its context and let it roll back.
+	GuardMove func(ctx context.Context, move func(context.Context) error) error
+}
+
+// UsageError is an error in the options or in the user's answers.
+type UsageError string
+
+func (e UsageError) Error() string { return string(e) }
+
+func usagef(format string, args ...any) error { return UsageError(fmt.Sprintf(format, args...)) }
+
+// parsePort returns the port number in text, or 0 if it is not one.
+func parsePort(text string) uint16 {
+	n, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return uint16(n)
+}
