@@ -1,0 +1,106 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// planMove works out how to free the agent's port, and adds the web server's HTTPS sites to the
+// configuration. Without a plan for them, any configuration would take those sites down.
+func (w *wizard) planMove() error {
+	if w.config.Announce {
+		return nil
+	}
+	if w.portOwner == "" {
+		if err := CheckPort80Unneeded(); err != nil && w.config.Address.Port() == 80 {
+			return httpsRefusal(err)
+		}
+		return nil
+	}
+	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(w.config.Origin, "http://"), "/"))
+	var move *WebServerMove
+	if w.config.NoClients {
+		w.moveErr = errors.New("with --no-clients, moving it would make the site unavailable on this host")
+	} else if to.Addr() != Loopback || w.config.Address.Port() != 80 {
+		w.moveErr = errors.New("setup can only move it from port 80 to an --origin such as " + DefaultOriginURL)
+	} else {
+		move, w.moveErr = PlanMove(w.ctx, w.portOwner, to.Port(), filepath.Dir(w.opt.ConfigPath))
+	}
+	if w.moveErr != nil {
+		if UsesHTTPSPort(w.portOwner) {
+			return httpsRefusal(fmt.Errorf("%s serves HTTPS and cannot be moved: %w", w.portOwner, w.moveErr))
+		}
+		return nil
+	}
+	if w.move = move; len(move.Certificates) > 0 {
+		w.config.HTTPSOrigin = "https://" + move.NewEndpoint().HTTPS
+		w.config.Certificates = slices.Sorted(maps.Keys(move.Certificates))
+		w.config.Balancer = true // only a route can pass on another host's ACME challenges
+	}
+	return nil
+}
+
+// checkOrigin refuses a running origin that only redirects to HTTPS.
+func (w *wizard) checkOrigin() error {
+	if w.config.Origin == "" || w.move != nil {
+		return nil
+	}
+	if err := CheckOrigin(w.ctx, w.parsed.Serve[0].Origin); err != nil {
+		return httpsRefusal(err)
+	}
+	return nil
+}
+
+// chooseMove shows how to free the agent's port, and decides whether to move and start now.
+func (w *wizard) chooseMove() (err error) {
+	switch {
+	case w.portOwner == "":
+		if !w.startServices && w.opt.ConfigPath == w.env.ServiceConfigPath {
+			w.startServices, err = w.confirm("Start the agent now and at every boot?", "yes")
+		}
+		return err
+	case w.move == nil:
+		fmt.Fprintf(w.out, "\nMove %s off port %d manually: %v.\n"+
+			"Make it listen on loopback and read the client address from X-Forwarded-For (see "+
+			"web-servers.md in the manual).\n", w.portOwner, w.config.Address.Port(), w.moveErr)
+	default:
+		w.describeMove()
+		if w.moveApproved = w.opt.Move; !w.moveApproved && w.opt.ConfigPath == w.env.ServiceConfigPath {
+			answer, err := w.prompt(`Apply the changes and start the agent? Type "yes".`, "no")
+			if w.moveApproved = answer == "yes"; err != nil {
+				return err
+			}
+		}
+	}
+	switch {
+	case w.moveApproved:
+		w.startServices = true
+	case w.config.HTTPSOrigin != "" && !w.opt.DryRun:
+		return errors.New("setup: nothing was changed, because the HTTPS sites need the changes " +
+			"above: add --move to apply them")
+	case w.startServices:
+		return fmt.Errorf("setup: nothing was changed, because %s is using the agent's port; "+
+			"choose another with --port, or let it keep the port with --announce", w.portOwner)
+	}
+	return nil
+}
+
+func (w *wizard) describeMove() {
+	to := w.move.NewEndpoint()
+	addresses := to.HTTP
+	if to.HTTPS != "" {
+		addresses += " and " + to.HTTPS
+	}
+	fmt.Fprintf(w.out, "\nThese changes move %s to %s (--move applies them):\n", w.portOwner, addresses)
+	w.move.WriteDiff(w.out)
+	if to.HTTPS != "" {
+		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\nRequests between the "+
+			"hosts are not encrypted: use a private network, or see tls.md in the manual.\n",
+			strings.Join(w.move.HTTPSNames, ", "))
+	}
+}

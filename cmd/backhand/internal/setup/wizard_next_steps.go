@@ -1,0 +1,66 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
+func (w *wizard) printOtherHostCommands() {
+	flag := func(name string, values ...string) (text string) {
+		for _, v := range values {
+			text += " --" + name + " " + shellQuote(shellQuote(v)) // local and remote shell
+		}
+		return text
+	}
+	line, keys := "  ssh root@HOST backhand setup"+flag("peer", w.opt.Peers...), "--no-keys"
+	if w.opt.HasCluster {
+		line += flag("cluster", w.opt.Cluster)
+	}
+	if w.opt.HasFarm {
+		line += flag("farm", w.opt.Farm)
+	}
+	if len(w.config.Peers) == 0 {
+		line += flag("address", w.address.Masked().String())
+	}
+	// The port is either the agent's or the web server's, so it applies only to hosts of this kind.
+	announceLine := line + " --announce"
+	if port := w.config.Address.Port(); port != 80 && w.config.Announce {
+		announceLine += flag("port", fmt.Sprint(port))
+	} else if port != 80 {
+		line += flag("port", fmt.Sprint(port))
+	}
+	if w.config.KeyFile != "" {
+		keys = "--keys - < " + shellQuote(w.config.KeyFile)
+	}
+	origin, shared := flag("origin", cmp.Or(w.config.Origin, DefaultOriginURL)), flag("shared", w.config.Shared...)
+	switch {
+	case w.config.Announce:
+		fmt.Fprintf(w.out, "\nFor each other web server:\n%s --start %s\n", announceLine, keys)
+		fmt.Fprintf(w.out, "For each load balancer:\n%s --balancer --start %s\n", line, keys)
+		fmt.Fprintln(w.out, "Then run 'backhand status', or open /backhand/ on a load balancer.")
+		return
+	case w.config.HTTPSOrigin != "":
+		fmt.Fprintf(w.out, "\nFor each other web server, which must have the same sites and its own "+
+			"certificates:\n%s%s --balancer%s --move %s\n", line, origin, shared, keys)
+	default:
+		fmt.Fprintf(w.out, "\nFor each other web server (add --move if nginx or Apache uses port 80, "+
+			"otherwise --no-clients):\n%s%s --start %s\n", line, origin, keys)
+		fmt.Fprintf(w.out, "Or, to let the web server keep port 80 (see concepts.md in the manual):\n"+
+			"%s --start %s\n", announceLine, keys)
+		fmt.Fprintf(w.out, "For each other load balancer:\n%s --balancer%s --start %s\n", line, shared, keys)
+	}
+	fmt.Fprintf(w.out, "Then run 'backhand status', or open the status page at "+
+		"http://%v/backhand/\n", w.config.Address)
+}
+
+var shellSafeWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+func shellQuote(s string) string {
+	if shellSafeWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
