@@ -109,9 +109,9 @@ func (c *certbot) checkRenewable(sites *siteInventory) error {
 	return nil
 }
 
-// CheckPort80Unneeded returns an error if port 80, although it is free, is opened by certbot or its
+// checkPort80Unneeded returns an error if port 80, although it is free, is opened by certbot or its
 // web server during renewals. Only root can read certbot's files; for others it returns nil.
-func CheckPort80Unneeded() error {
+func checkPort80Unneeded() error {
 	c, err := readCertbot(certbotDir)
 	if err != nil {
 		return nil
@@ -197,7 +197,7 @@ systemctl try-reload-or-restart %[4]s.service
 // deployHook returns the hook that keeps the copies in certificateDir current. Copies leave the
 // permissions of certbot's files alone, on which other services may depend.
 func (c *certbot) deployHook(certificateDir, serverName string) fileEdit {
-	text := fmt.Sprintf(deployHookTemplate, certificateDir, c.dir, KeyGroup, serverName)
+	text := fmt.Sprintf(deployHookTemplate, certificateDir, c.dir, keyGroup, serverName)
 	return newFileEdit(filepath.Join(c.dir, "renewal-hooks/deploy/backhand"), text, 0o755)
 }
 

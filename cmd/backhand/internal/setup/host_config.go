@@ -13,8 +13,8 @@ import (
 	"text/template"
 )
 
-// HostConfig holds the choices from which a host's first configuration file is generated.
-type HostConfig struct {
+// hostConfig holds the choices from which a host's first configuration file is generated.
+type hostConfig struct {
 	Cluster, Farm string
 	Address       netip.AddrPort
 	Accept        []netip.Prefix
@@ -30,22 +30,22 @@ type HostConfig struct {
 	HTTPSOrigin  string   // empty if the host has no HTTPS sites
 	Certificates []string // files with a certificate and its key
 
-	Check, HTTPSCheck Check // of Origin and HTTPSOrigin
+	Check, HTTPSCheck healthCheck // of Origin and HTTPSOrigin
 
 	// Trial is set while the web server still has the public ports. The agent then listens on these
 	// addresses, and stays out of the cluster so that only this host's web server is tested.
-	Trial *Endpoint
+	Trial *endpoint
 }
 
-// Check is a health check that an origin has passed. Path is empty if there is none.
-type Check struct {
+// healthCheck is a health check that an origin has passed. Path is empty if there is none.
+type healthCheck struct {
 	Path, Host   string
 	IsSuggestion bool // it is written as a comment
 }
 
 // HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
 // server's own virtual hosts, redirects and TLS variables keep working.
-func (w HostConfig) HTTPSFarm() string { return w.Farm + "-https" }
+func (w hostConfig) HTTPSFarm() string { return w.Farm + "-https" }
 
 var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
@@ -149,33 +149,33 @@ func tomlValue(v any) (string, error) {
 }
 
 // TOML returns the contents of the configuration file.
-func (w HostConfig) TOML() string {
+func (w hostConfig) TOML() string {
 	var b strings.Builder
 	_ = configTemplate.Execute(&b, w) // writing to a strings.Builder cannot fail
 	return b.String()
 }
 
-// KeyGroup is the Unix group that may read the key file. Packages create it for the agent's user.
-const KeyGroup = "backhand-keys"
+// keyGroup is the Unix group that may read the key file. Packages create it for the agent's user.
+const keyGroup = "backhand-keys"
 
-// CreateDir creates a new directory that all users can read, regardless of the umask.
-func CreateDir(name string) error {
+// createDir creates a new directory that all users can read, regardless of the umask.
+func createDir(name string) error {
 	if err := os.Mkdir(name, 0o755); err != nil {
 		return err
 	}
 	return os.Chmod(name, 0o755)
 }
 
-// CreateFile creates a new file with the given mode, regardless of the umask. When root creates a
-// file with mode 0640, its group is set to [KeyGroup], if that group exists.
-func CreateFile(name, text string, mode fs.FileMode) error {
-	_ = CreateDir(filepath.Dir(name)) // it usually exists; otherwise OpenFile reports the problem
+// createFile creates a new file with the given mode, regardless of the umask. When root creates a
+// file with mode 0640, its group is set to [keyGroup], if that group exists.
+func createFile(name, text string, mode fs.FileMode) error {
+	_ = createDir(filepath.Dir(name)) // it usually exists; otherwise OpenFile reports the problem
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.WriteString(text)
-	if g, lookupErr := user.LookupGroup(KeyGroup); mode == 0o640 && lookupErr == nil && os.Geteuid() == 0 {
+	if g, lookupErr := user.LookupGroup(keyGroup); mode == 0o640 && lookupErr == nil && os.Geteuid() == 0 {
 		gid, _ := strconv.Atoi(g.Gid)
 		err = errors.Join(err, f.Chown(-1, gid))
 	}

@@ -15,15 +15,15 @@ import (
 	"backhand/gossip/doctor"
 )
 
-// InterfaceAddress is a local address at which peers could reach this host.
-type InterfaceAddress struct {
+// interfaceAddress is a local address at which peers could reach this host.
+type interfaceAddress struct {
 	netip.Prefix
 	Interface string
 	Multicast bool
 }
 
-// InterfaceAddresses returns the global unicast addresses of the interfaces that are up.
-func InterfaceAddresses() (all []InterfaceAddress, err error) {
+// interfaceAddresses returns the global unicast addresses of the interfaces that are up.
+func interfaceAddresses() (all []interfaceAddress, err error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return nil, fmt.Errorf("list the network interfaces: %w", err)
@@ -32,7 +32,7 @@ func InterfaceAddresses() (all []InterfaceAddress, err error) {
 		addrs, _ := i.Addrs() // empty if the interface has just been removed
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && i.Flags&net.FlagUp != 0 && p.Addr().IsGlobalUnicast() {
-				all = append(all, InterfaceAddress{p, i.Name, i.Flags&net.FlagMulticast != 0})
+				all = append(all, interfaceAddress{p, i.Name, i.Flags&net.FlagMulticast != 0})
 			}
 		}
 	}
@@ -42,9 +42,9 @@ func InterfaceAddresses() (all []InterfaceAddress, err error) {
 // containerBridgeName matches bridges for local containers and VMs, which cannot reach peers.
 var containerBridgeName = regexp.MustCompile(`^(docker|podman|virbr|lx[cd]br|cni|br-[0-9a-f]{12})`)
 
-// GuessAddress returns the most likely cluster address. In order of importance, it prefers no
+// guessAddress returns the most likely cluster address. In order of importance, it prefers no
 // container bridge, a subnet to a single IP, IPv4, and a private range. ok is false on a tie.
-func GuessAddress(all []InterfaceAddress) (best InterfaceAddress, ok bool) {
+func guessAddress(all []interfaceAddress) (best interfaceAddress, ok bool) {
 	bestScore := -1
 	for _, a := range all {
 		score := 0
@@ -60,20 +60,20 @@ func GuessAddress(all []InterfaceAddress) (best InterfaceAddress, ok bool) {
 	return best, ok
 }
 
-// PortOwner returns the name of the program that uses a local TCP port, or "" if the port is free.
-func PortOwner(at netip.AddrPort) string {
+// findPortOwner returns the name of the program that uses a local TCP port, or "" if the port is free.
+func findPortOwner(at netip.AddrPort) string {
 	if all := doctor.TCPHolders(at.Port()); len(all) > 0 {
 		name, _, _ := strings.Cut(all[0], " (pid")
 		return name
 	}
-	if !AcceptsConnections(at) {
+	if !acceptsConnections(at) {
 		return ""
 	}
 	return "another user's process"
 }
 
-// AcceptsConnections reports whether a TCP connection to a local address succeeds.
-func AcceptsConnections(at netip.AddrPort) bool {
+// acceptsConnections reports whether a TCP connection to a local address succeeds.
+func acceptsConnections(at netip.AddrPort) bool {
 	c, err := net.DialTimeout("tcp", at.String(), time.Second)
 	if err == nil {
 		c.Close()
@@ -81,8 +81,8 @@ func AcceptsConnections(at netip.AddrPort) bool {
 	return err == nil
 }
 
-// HTTPStatus sends a GET request to url and returns the status code.
-func HTTPStatus(ctx context.Context, url string) (int, error) {
+// fetchHTTPStatus sends a GET request to url and returns the status code.
+func fetchHTTPStatus(ctx context.Context, url string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -96,8 +96,8 @@ func HTTPStatus(ctx context.Context, url string) (int, error) {
 	return res.StatusCode, res.Body.Close()
 }
 
-// DescribeFirewall summarizes whether the host's firewall has drop rules. It changes nothing.
-func DescribeFirewall(ctx context.Context, port uint16) string {
+// describeFirewall summarizes whether the host's firewall has drop rules. It changes nothing.
+func describeFirewall(ctx context.Context, port uint16) string {
 	if os.Geteuid() != 0 {
 		return "unknown: run as root to check"
 	}
@@ -135,8 +135,8 @@ func runCommand(ctx context.Context, words ...string) (string, error) {
 	return string(out), nil
 }
 
-// Systemctl runs systemctl with the given arguments.
-func Systemctl(ctx context.Context, words ...string) error {
+// runSystemctl runs systemctl with the given arguments.
+func runSystemctl(ctx context.Context, words ...string) error {
 	_, err := runCommand(ctx, append([]string{"systemctl"}, words...)...)
 	return err
 }

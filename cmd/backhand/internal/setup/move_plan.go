@@ -15,15 +15,15 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 )
 
-// Loopback is the address to which a web server is moved.
-var Loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+// loopback is the address to which a web server is moved.
+var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// WebServerMove moves a web server to loopback ports, and gives port 80 to the agent. If the web
+// webServerMove moves a web server to loopback ports, and gives port 80 to the agent. If the web
 // server has HTTPS sites, the agent also gets port 443 and copies of their certificates.
-type WebServerMove struct {
+type webServerMove struct {
 	serverName string
 	server     webServer
-	current    Endpoint // the web server's addresses before the move
+	current    endpoint // the web server's addresses before the move
 	to         ports
 	certbot    *certbot
 	edits      []fileEdit
@@ -53,20 +53,20 @@ func newFileEdit(file, text string, mode fs.FileMode) fileEdit {
 	return fileEdit{file, [3]string{stageBothPorts: text, stageMoved: text}, mode}
 }
 
-// UsesHTTPSPort reports whether program listens on port 443.
-func UsesHTTPSPort(program string) bool {
-	return PortOwner(netip.AddrPortFrom(Loopback, 443)) == program
+// usesHTTPSPort reports whether program listens on port 443.
+func usesHTTPSPort(program string) bool {
+	return findPortOwner(netip.AddrPortFrom(loopback, 443)) == program
 }
 
-// PlanMove reads the configuration of program and plans its move to port. configDir is the
-// directory of the agent's configuration. PlanMove changes nothing.
-func PlanMove(ctx context.Context, program string, port uint16, configDir string) (*WebServerMove, error) {
+// planMove reads the configuration of program and plans its move to port. configDir is the
+// directory of the agent's configuration. planMove changes nothing.
+func planMove(ctx context.Context, program string, port uint16, configDir string) (*webServerMove, error) {
 	server, known := webServers[program]
 	if !known {
 		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
 	}
-	m := &WebServerMove{serverName: program, server: server, current: standardEndpoint, to: ports{http: port}}
-	if other := PortOwner(netip.AddrPortFrom(Loopback, port)); other != "" {
+	m := &webServerMove{serverName: program, server: server, current: standardEndpoint, to: ports{http: port}}
+	if other := findPortOwner(netip.AddrPortFrom(loopback, port)); other != "" {
 		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
 	}
 	sites, err := m.readConfiguration(ctx)
@@ -80,7 +80,7 @@ func PlanMove(ctx context.Context, program string, port uint16, configDir string
 		return nil, err
 	}
 	var certbotEdits []fileEdit
-	if len(sites.certificateFiles) > 0 && UsesHTTPSPort(program) {
+	if len(sites.certificateFiles) > 0 && usesHTTPSPort(program) {
 		if certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, "certificates")); err != nil {
 			return nil, err
 		}
@@ -101,7 +101,7 @@ func PlanMove(ctx context.Context, program string, port uint16, configDir string
 }
 
 // readConfiguration loads the web server's files into m.edits.
-func (m *WebServerMove) readConfiguration(ctx context.Context) (*siteInventory, error) {
+func (m *webServerMove) readConfiguration(ctx context.Context) (*siteInventory, error) {
 	listed, err := runCommand(ctx, m.server.listFilesCommand...)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (m *WebServerMove) readConfiguration(ctx context.Context) (*siteInventory, 
 }
 
 // rewriteConfiguration completes m.edits, and drops the files that do not change.
-func (m *WebServerMove) rewriteConfiguration() (err error) {
+func (m *webServerMove) rewriteConfiguration() (err error) {
 	movesPort := false
 	for i := range m.edits {
 		content := &m.edits[i].contentByStage
@@ -150,20 +150,20 @@ func (m *WebServerMove) rewriteConfiguration() (err error) {
 }
 
 // planHTTPS chooses the port that replaces 443, and returns the certificate copies and their hook.
-func (m *WebServerMove) planHTTPS(sites *siteInventory, certificateDir string) ([]fileEdit, error) {
+func (m *webServerMove) planHTTPS(sites *siteInventory, certificateDir string) ([]fileEdit, error) {
 	lineages, err := m.certbot.lineagesOf(sites.certificateFiles)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := user.LookupGroup(KeyGroup); err != nil {
+	if _, err := user.LookupGroup(keyGroup); err != nil {
 		return nil, fmt.Errorf("the agent could not read the private keys without the group %s: "+
-			"see install.md in the manual", KeyGroup)
+			"see install.md in the manual", keyGroup)
 	}
 	for port := uint16(8443); m.to.https == 0; port++ {
 		if port == 8543 {
 			return nil, errors.New("ports 8443 to 8542 are all in use")
 		}
-		if port != m.to.http && PortOwner(netip.AddrPortFrom(Loopback, port)) == "" {
+		if port != m.to.http && findPortOwner(netip.AddrPortFrom(loopback, port)) == "" {
 			m.to.https = port
 		}
 	}
@@ -179,7 +179,7 @@ func (m *WebServerMove) planHTTPS(sites *siteInventory, certificateDir string) (
 }
 
 // recordResponses requests each site, so that the move can be verified.
-func (m *WebServerMove) recordResponses(ctx context.Context, sites *siteInventory) error {
+func (m *webServerMove) recordResponses(ctx context.Context, sites *siteInventory) error {
 	plain := siteURLs("http", slices.Concat(sites.names, m.HTTPSNames))
 	for _, url := range slices.Concat([]string{defaultSiteURL}, plain, siteURLs("https", m.HTTPSNames)) {
 		response, err := m.current.request(ctx, url, nil)
@@ -193,10 +193,10 @@ func (m *WebServerMove) recordResponses(ctx context.Context, sites *siteInventor
 }
 
 // NewEndpoint returns the web server's addresses after the move. HTTPS may be empty.
-func (m *WebServerMove) NewEndpoint() Endpoint {
-	e := Endpoint{HTTP: netip.AddrPortFrom(Loopback, m.to.http).String()}
+func (m *webServerMove) NewEndpoint() endpoint {
+	e := endpoint{HTTP: netip.AddrPortFrom(loopback, m.to.http).String()}
 	if m.to.https != 0 {
-		e.HTTPS = netip.AddrPortFrom(Loopback, m.to.https).String()
+		e.HTTPS = netip.AddrPortFrom(loopback, m.to.https).String()
 	}
 	return e
 }
@@ -206,7 +206,7 @@ func (m *WebServerMove) NewEndpoint() Endpoint {
 //
 // A name counts as extra if this host has a certificate for another name in the list, and the other
 // host shows no sign of a site with that name.
-func (m *WebServerMove) CompareCertificate(ctx context.Context, names []string, other Endpoint) (extra []string, err error) {
+func (m *webServerMove) CompareCertificate(ctx context.Context, names []string, other endpoint) (extra []string, err error) {
 	extra = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return matchesAnyName(m.certificateNames, name) })
 	for _, name := range extra {
 		if len(extra) == len(names) || hasOwnSite(ctx, name, other, m.current) {
@@ -218,7 +218,7 @@ func (m *WebServerMove) CompareCertificate(ctx context.Context, names []string, 
 
 // CompareHTTPSSites returns an error unless another host responds to the names of this host's HTTPS
 // sites as this host does, over both schemes.
-func (m *WebServerMove) CompareHTTPSSites(ctx context.Context, other Endpoint) error {
+func (m *webServerMove) CompareHTTPSSites(ctx context.Context, other endpoint) error {
 	urls := slices.Concat(siteURLs("http", m.HTTPSNames), siteURLs("https", m.HTTPSNames))
 	for _, p := range m.probes {
 		if slices.Contains(urls, p.url) {
@@ -231,7 +231,7 @@ func (m *WebServerMove) CompareHTTPSSites(ctx context.Context, other Endpoint) e
 }
 
 // WriteDiff shows the planned changes, except for the contents of private keys.
-func (m *WebServerMove) WriteDiff(w io.Writer) {
+func (m *webServerMove) WriteDiff(w io.Writer) {
 	for _, e := range m.edits {
 		if _, isSecret := m.Certificates[e.file]; isSecret {
 			fmt.Fprintf(w, "new file %s: a copy of the certificate and its key\n", e.file)

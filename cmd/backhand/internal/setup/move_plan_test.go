@@ -43,7 +43,7 @@ func TestExtraCertificateNamesAreNotSites(t *testing.T) {
 func TestCompareCertificate(t *testing.T) {
 	// serve starts a server that redirects the given sites to HTTPS, and responds to all other host
 	// names with the given status.
-	serve := func(status int, sites ...string) Endpoint {
+	serve := func(status int, sites ...string) endpoint {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			code := status
 			if slices.Contains(sites, r.Host) {
@@ -52,10 +52,10 @@ func TestCompareCertificate(t *testing.T) {
 			http.Redirect(w, r, "https://"+r.Host+"/", code)
 		}))
 		t.Cleanup(s.Close)
-		return Endpoint{HTTP: s.Listener.Addr().String()}
+		return endpoint{HTTP: s.Listener.Addr().String()}
 	}
 	other := serve(http.StatusFound, "www.test", "shop.test", "smtp.test")
-	m := WebServerMove{certificateNames: []string{"www.test", "*.b.test"}, current: serve(http.StatusNotFound, "www.test", "smtp.test")}
+	m := webServerMove{certificateNames: []string{"www.test", "*.b.test"}, current: serve(http.StatusNotFound, "www.test", "smtp.test")}
 	for names, want := range map[string]string{
 		"www.test x.b.test":  "[] <nil>",
 		"www.test mail.test": "[mail.test] <nil>",

@@ -20,8 +20,8 @@ import (
 
 // Run moves the web server and starts the agent's service. file is the agent's new configuration
 // file, written from config. On failure or cancellation, Run stops the agent and rolls back.
-func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file string, config HostConfig) error {
-	if Systemctl(ctx, "is-active", "--quiet", "backhand.service") == nil {
+func (m *webServerMove) Run(ctx context.Context, w io.Writer, file string, config hostConfig) error {
+	if runSystemctl(ctx, "is-active", "--quiet", "backhand.service") == nil {
 		return errors.New("backhand.service is already running: stop it first; nothing was moved")
 	}
 	unlock, err := m.certbot.lock()
@@ -38,7 +38,7 @@ func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file string, confi
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx)
-	_ = Systemctl(ctx, "disable", "--now", "backhand.service") // may fail if the unit is missing
+	_ = runSystemctl(ctx, "disable", "--now", "backhand.service") // may fail if the unit is missing
 	if rollbackErr := m.rollBack(ctx); rollbackErr != nil {
 		return fmt.Errorf("%w\n"+
 			"the rollback also failed: %w\n"+
@@ -48,7 +48,7 @@ func (m *WebServerMove) Run(ctx context.Context, w io.Writer, file string, confi
 	return fmt.Errorf("%w\nall changes were rolled back: %s listens as before", err, m.serverName)
 }
 
-func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file string, config HostConfig) error {
+func (m *webServerMove) runSteps(ctx context.Context, w io.Writer, file string, config hostConfig) error {
 	trialConfig := config
 	trial, err := temporaryEndpoint()
 	if err != nil {
@@ -59,10 +59,10 @@ func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file string, 
 	finalProbes := append([]siteProbe{{defaultSiteURL + "backhand/live", siteResponse{status: http.StatusOK}}},
 		m.probes[min(1, len(m.probes)-1):]...)
 	type action = func() error
-	expect := func(probes []siteProbe, at Endpoint) action {
+	expect := func(probes []siteProbe, at endpoint) action {
 		return func() error { return waitForSites(ctx, probes, at) }
 	}
-	systemctl := func(words ...string) action { return func() error { return Systemctl(ctx, words...) } }
+	systemctl := func(words ...string) action { return func() error { return runSystemctl(ctx, words...) } }
 	for i, step := range []struct {
 		name    string
 		actions []action
@@ -95,7 +95,7 @@ func (m *WebServerMove) runSteps(ctx context.Context, w io.Writer, file string, 
 }
 
 // temporaryEndpoint returns two free loopback addresses.
-func temporaryEndpoint() (e Endpoint, err error) {
+func temporaryEndpoint() (e endpoint, err error) {
 	for _, address := range []*string{&e.HTTP, &e.HTTPS} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -108,14 +108,14 @@ func temporaryEndpoint() (e Endpoint, err error) {
 }
 
 // publicPorts returns the ports that pass from the web server to the agent.
-func (m *WebServerMove) publicPorts() []uint16 {
+func (m *webServerMove) publicPorts() []uint16 {
 	if m.to.https == 0 {
 		return []uint16{80}
 	}
 	return []uint16{80, 443}
 }
 
-func (m *WebServerMove) checkPortsReleased() error {
+func (m *webServerMove) checkPortsReleased() error {
 	for _, port := range m.publicPorts() {
 		ln, err := net.Listen("tcp", fmt.Sprint(":", port))
 		if err != nil {
@@ -126,7 +126,7 @@ func (m *WebServerMove) checkPortsReleased() error {
 	return nil
 }
 
-func (m *WebServerMove) backUpFiles(in string) (string, error) {
+func (m *webServerMove) backUpFiles(in string) (string, error) {
 	dir, err := os.MkdirTemp(in, m.serverName+"-before-")
 	if err != nil {
 		return "", err
@@ -136,7 +136,7 @@ func (m *WebServerMove) backUpFiles(in string) (string, error) {
 			err = errors.Join(err, fmt.Errorf("%s changed while setup was running", e.file))
 		}
 		if name := filepath.Join(dir, e.file); e.newFileMode == 0 {
-			err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), CreateFile(name, e.contentByStage[stageOriginal], 0o600))
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), createFile(name, e.contentByStage[stageOriginal], 0o600))
 		}
 	}
 	if err != nil {
@@ -146,7 +146,7 @@ func (m *WebServerMove) backUpFiles(in string) (string, error) {
 }
 
 // applyStage writes and tests the web server's configuration for a stage, and reloads the server.
-func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
+func (m *webServerMove) applyStage(ctx context.Context, stage int) (err error) {
 	for _, e := range m.edits {
 		err = errors.Join(err, e.apply(stage))
 	}
@@ -157,7 +157,7 @@ func (m *WebServerMove) applyStage(ctx context.Context, stage int) (err error) {
 		return err
 	}
 	// Apache exits if it cannot bind a port.
-	return Systemctl(ctx, "reload-or-restart", m.serverName+".service")
+	return runSystemctl(ctx, "reload-or-restart", m.serverName+".service")
 }
 
 func (e fileEdit) apply(stage int) error {
@@ -168,12 +168,12 @@ func (e fileEdit) apply(stage int) error {
 	case stage == stageOriginal && !missing:
 		return os.Remove(e.file)
 	case stage != stageOriginal && missing:
-		return CreateFile(e.file, e.contentByStage[stage], e.newFileMode)
+		return createFile(e.file, e.contentByStage[stage], e.newFileMode)
 	}
 	return nil
 }
 
-func (m *WebServerMove) rollBack(ctx context.Context) error {
+func (m *webServerMove) rollBack(ctx context.Context) error {
 	var applied time.Time
 	err := retryUntilSuccess(ctx, func() error {
 		if time.Since(applied) > 3*time.Second { // a reloading server may miss the signal
@@ -182,7 +182,7 @@ func (m *WebServerMove) rollBack(ctx context.Context) error {
 			}
 			applied = time.Now()
 		}
-		isClosed := func(port uint16) bool { return PortOwner(netip.AddrPortFrom(Loopback, port)) != m.serverName }
+		isClosed := func(port uint16) bool { return findPortOwner(netip.AddrPortFrom(loopback, port)) != m.serverName }
 		if slices.ContainsFunc(m.publicPorts(), isClosed) {
 			return fmt.Errorf("%s has not reopened its ports", m.serverName)
 		}

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// Endpoint holds the addresses at which a server accepts HTTP and HTTPS.
-type Endpoint struct{ HTTP, HTTPS string }
+// endpoint holds the addresses at which a server accepts HTTP and HTTPS.
+type endpoint struct{ HTTP, HTTPS string }
 
-var standardEndpoint = Endpoint{"127.0.0.1:80", "127.0.0.1:443"}
+var standardEndpoint = endpoint{"127.0.0.1:80", "127.0.0.1:443"}
 
 // siteResponse is the part of a response that a move must preserve. It omits the path and query of
 // a redirect, which may differ in each response.
@@ -59,7 +59,7 @@ func siteURLs(scheme string, names []string) (urls []string) {
 }
 
 // request sends GET for a URL to the endpoint, without a DNS lookup. It verifies certificates.
-func (e Endpoint) request(ctx context.Context, rawURL string, header http.Header) (siteResponse, error) {
+func (e endpoint) request(ctx context.Context, rawURL string, header http.Header) (siteResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, rawURL, nil)
@@ -88,7 +88,7 @@ func (e Endpoint) request(ctx context.Context, rawURL string, header http.Header
 	return r, nil
 }
 
-func (p siteProbe) check(ctx context.Context, at Endpoint) error {
+func (p siteProbe) check(ctx context.Context, at endpoint) error {
 	got, err := at.request(ctx, p.url, nil)
 	if err == nil && got != p.want {
 		err = fmt.Errorf("%s responds with %v, want %v", p.url, got, p.want)
@@ -101,8 +101,8 @@ const unknownSiteName = "backhand-setup.invalid"
 
 // hasOwnSite reports whether the response for name at one endpoint differs both from its default
 // site and from the response at a second endpoint.
-func hasOwnSite(ctx context.Context, name string, at, second Endpoint) bool {
-	get := func(e Endpoint, name string) (r siteResponse) {
+func hasOwnSite(ctx context.Context, name string, at, second endpoint) bool {
+	get := func(e endpoint, name string) (r siteResponse) {
 		for _, u := range siteURLs("http", []string{name}) {
 			r, _ = e.request(ctx, u, nil) // a closed connection is compared like a status
 			r.location = strings.Replace(r.location, strings.Trim(strings.TrimPrefix(u, "http:"), "/"), "HOST", 1)
@@ -114,7 +114,7 @@ func hasOwnSite(ctx context.Context, name string, at, second Endpoint) bool {
 }
 
 // waitForSites waits until each probe has had its expected response.
-func waitForSites(ctx context.Context, probes []siteProbe, at Endpoint) error {
+func waitForSites(ctx context.Context, probes []siteProbe, at endpoint) error {
 	for _, p := range probes {
 		if err := retryUntilSuccess(ctx, func() error { return p.check(ctx, at) }); err != nil {
 			return err
@@ -123,10 +123,10 @@ func waitForSites(ctx context.Context, probes []siteProbe, at Endpoint) error {
 	return nil
 }
 
-// CheckOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
+// checkOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
 // the client uses HTTPS. Behind a load balancer, that is an endless redirect. It tries the origin's
 // own name and the names of certbot's certificates, and accepts an origin that is not running.
-func CheckOrigin(ctx context.Context, origin *url.URL) error {
+func checkOrigin(ctx context.Context, origin *url.URL) error {
 	if origin.Scheme != "http" {
 		return nil
 	}
@@ -137,7 +137,7 @@ func CheckOrigin(ctx context.Context, origin *url.URL) error {
 		}
 	}
 	for _, site := range siteURLs("http", names) {
-		r, err := Endpoint{HTTP: origin.Host}.request(ctx, site, http.Header{"X-Forwarded-Proto": {"https"}})
+		r, err := endpoint{HTTP: origin.Host}.request(ctx, site, http.Header{"X-Forwarded-Proto": {"https"}})
 		if err != nil {
 			return nil
 		}

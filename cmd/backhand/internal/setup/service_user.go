@@ -38,10 +38,10 @@ func FindServiceUser(ctx context.Context) *ServiceUser {
 	properties, err := runCommand(ctx, "systemctl", "show", "backhand.service",
 		"--property=LoadState,User,Group,UID,GID,DynamicUser,SupplementaryGroups,ProtectHome,PrivateTmp")
 	if err != nil {
-		if _, err := user.LookupGroup(KeyGroup); err != nil {
+		if _, err := user.LookupGroup(keyGroup); err != nil {
 			return nil
 		}
-		properties = "LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + KeyGroup
+		properties = "LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + keyGroup
 	}
 	return parseServiceUser(properties)
 }

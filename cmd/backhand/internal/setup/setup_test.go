@@ -90,19 +90,19 @@ func TestGuessAddress(t *testing.T) {
 		"eth0=10.58.4.1/24 eth1=10.58.5.1/24":                   "",
 		"":                                                      "",
 	} {
-		var all []InterfaceAddress
+		var all []interfaceAddress
 		for word := range strings.FieldsSeq(has) {
 			name, prefix, _ := strings.Cut(word, "=")
-			all = append(all, InterfaceAddress{Prefix: netip.MustParsePrefix(prefix), Interface: name})
+			all = append(all, interfaceAddress{Prefix: netip.MustParsePrefix(prefix), Interface: name})
 		}
-		if got, ok := GuessAddress(all); ok != (want != "") || ok && got.Addr().String() != want {
+		if got, ok := guessAddress(all); ok != (want != "") || ok && got.Addr().String() != want {
 			t.Errorf("%s: got %v, %v; want %q", has, got, ok, want)
 		}
 	}
 }
 
 func TestStatusPageIsNotOpenedToPublicNetwork(t *testing.T) {
-	w := HostConfig{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
+	w := hostConfig{Accept: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("10.58.4.0/24")}}
 	if text := w.TOML(); !strings.HasSuffix(text, `allow = ["127.0.0.0/8", "::1/128", "10.58.4.0/24"]`+"\n") {
 		t.Error(text)
 	}
@@ -119,7 +119,7 @@ func TestPortOwnerReturnsProgramNameWithoutPID(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	got := PortOwner(netip.MustParseAddrPort(ln.Addr().String()))
+	got := findPortOwner(netip.MustParseAddrPort(ln.Addr().String()))
 	if want := strings.TrimSpace(string(comm)); got != want {
 		t.Errorf("Holder = %q, want %q", got, want)
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// SiteNames returns the host names in the configuration of a web server. It returns none for a
+// siteNames returns the host names in the configuration of a web server. It returns none for a
 // program whose configuration it cannot read.
-func SiteNames(ctx context.Context, program string) (names []string) {
+func siteNames(ctx context.Context, program string) (names []string) {
 	server, known := webServers[program]
 	if !known {
 		return nil
 	}
-	sites, err := (&WebServerMove{server: server}).readConfiguration(ctx)
+	sites, err := (&webServerMove{server: server}).readConfiguration(ctx)
 	if err != nil {
 		return nil
 	}
@@ -28,4 +28,4 @@ func SiteNames(ctx context.Context, program string) (names []string) {
 }
 
 // CurrentEndpoint returns the web server's addresses before the move.
-func (m *WebServerMove) CurrentEndpoint() Endpoint { return m.current }
+func (m *webServerMove) CurrentEndpoint() endpoint { return m.current }

@@ -51,15 +51,15 @@ type wizard struct {
 	out   io.Writer      // env.Stdout
 	input *bufio.Scanner // nil if not interactive
 
-	address       InterfaceAddress
+	address       interfaceAddress
 	portOwner     string // the program that uses the agent's port, if any
 	hasWebServer  bool   // a web server seems to be running
-	config        HostConfig
+	config        hostConfig
 	parsed        *config.Config
 	newKeyFile    string         // contents of the key file to create, if any
 	generatedKey  bool           // the key is new, so this is the first host
 	hasPeers      bool           // other hosts of the cluster are running
-	move          *WebServerMove // nil if no move is needed or possible
+	move          *webServerMove // nil if no move is needed or possible
 	moveErr       error          // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
@@ -158,16 +158,16 @@ func (w *wizard) applyChanges() (err error) {
 		}
 	}()
 	if w.newKeyFile != "" {
-		if err := CreateFile(w.config.KeyFile, w.newKeyFile, 0o640); err != nil {
+		if err := createFile(w.config.KeyFile, w.newKeyFile, 0o640); err != nil {
 			return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 		}
 		created = append(created, w.config.KeyFile)
 	}
-	if err := CreateFile(w.opt.ConfigPath, w.config.TOML(), 0o644); err != nil {
+	if err := createFile(w.opt.ConfigPath, w.config.TOML(), 0o644); err != nil {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
 	created = append(created, w.opt.ConfigPath)
-	if err := CreateDir(w.config.IncludeDir); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := createDir(w.config.IncludeDir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("setup: %w: run as root, or choose another path with --config", err)
 	}
 	fmt.Fprintf(w.out, "\nWrote %s.\n", strings.Join(created, " and "))
@@ -185,12 +185,12 @@ func (w *wizard) startAndVerify() error {
 	if len(w.config.Shared) > 0 {
 		enable = append(enable, "backhand-addresses.service")
 	}
-	if _, err := user.LookupGroup(KeyGroup); err != nil && w.config.KeyFile != "" {
+	if _, err := user.LookupGroup(keyGroup); err != nil && w.config.KeyFile != "" {
 		fmt.Fprintf(w.out, "The agent's user must be able to read %s: see install.md in the "+
 			"manual.\n", w.config.KeyFile)
 	}
 	if w.startServices {
-		if err := Systemctl(w.ctx, enable...); err != nil {
+		if err := runSystemctl(w.ctx, enable...); err != nil {
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}

@@ -49,14 +49,14 @@ func (w *wizard) configureAnnouncing() error {
 	}
 	cfg.Origin = "http://" + cfg.Address.String()
 	w.portOwner = "" // the agent needs no TCP port
-	switch owner := w.env.Sanitize(PortOwner(cfg.Address)); {
+	switch owner := w.env.Sanitize(findPortOwner(cfg.Address)); {
 	case owner == "":
 		fmt.Fprintf(w.out, "\nNo web server listens on %v yet. This host gets no requests until "+
 			"one does.\n", cfg.Address)
-	case !AcceptsConnections(cfg.Address):
+	case !acceptsConnections(cfg.Address):
 		return fmt.Errorf("setup: nothing was changed, because %s accepts no connections at %v, so "+
 			"load balancers could not reach it: make it listen there, or use --origin", owner, cfg.Address)
-	case UsesHTTPSPort(owner):
+	case usesHTTPSPort(owner):
 		fmt.Fprintf(w.out, "\n%s also uses port 443. Load balancers will use only port %d, without "+
 			"TLS.\n", owner, cfg.Address.Port())
 	}

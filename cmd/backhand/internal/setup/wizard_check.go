@@ -59,10 +59,10 @@ func siteNamesAt(ctx context.Context, address string) []string {
 	if _, isSocket := node.SocketPath(address); isSocket || err != nil {
 		return nil
 	}
-	return SiteNames(ctx, PortOwner(netip.AddrPortFrom(Loopback, uint16(port))))
+	return siteNames(ctx, findPortOwner(netip.AddrPortFrom(loopback, uint16(port))))
 }
 
-func describeCheck(c Check) string {
+func describeCheck(c healthCheck) string {
 	request := "GET " + c.Path
 	if c.Host != "" {
 		request += " for " + c.Host
@@ -79,9 +79,9 @@ func describeCheck(c Check) string {
 		"edit check in [[serve]]."
 }
 
-// findCheck returns a check that the origin passes, or the zero Check. If the web server has named
+// findCheck returns a check that the origin passes, or the zero healthCheck. If the web server has named
 // sites, it tries only those, because the default site is then rarely the application.
-func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) Check {
+func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) healthCheck {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
 	hosts := sites
@@ -104,12 +104,12 @@ func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string)
 		for _, origin.Check = range checkPaths {
 			for _, origin.Host = range hosts {
 				if passesCheck(ctx, origin) {
-					return Check{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
+					return healthCheck{Path: origin.Check, Host: origin.Host, IsSuggestion: hasSeveralSites}
 				}
 			}
 		}
 	}
-	return Check{}
+	return healthCheck{}
 }
 
 // passesCheck tries a check with the code that the agent uses.

@@ -62,7 +62,7 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 				return client, nil
 			}
 			check, got := findCheck(t.Context(), origin, strings.Fields(c.sites)), ""
-			for line := range strings.Lines(HostConfig{Origin: DefaultOriginURL, Check: check}.TOML()) {
+			for line := range strings.Lines(hostConfig{Origin: DefaultOriginURL, Check: check}.TOML()) {
 				if strings.HasPrefix(line, "check") {
 					got += strings.TrimSpace(line)
 				}

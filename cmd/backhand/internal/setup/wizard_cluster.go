@@ -123,7 +123,7 @@ func (w *wizard) compareWithPeer(peer netip.AddrPort, view *status.View) error {
 	case !peerHasHTTPS:
 		return nil
 	}
-	at := Endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
+	at := endpoint{HTTP: peer.String(), HTTPS: netip.AddrPortFrom(peer.Addr(), 443).String()}
 	if serves(httpsFarm) {
 		for _, c := range view.Certificates {
 			extra, err := w.move.CompareCertificate(w.ctx, c.Names, at)

@@ -17,22 +17,22 @@ func (w *wizard) planMove() error {
 		return nil
 	}
 	if w.portOwner == "" {
-		if err := CheckPort80Unneeded(); err != nil && w.config.Address.Port() == 80 {
+		if err := checkPort80Unneeded(); err != nil && w.config.Address.Port() == 80 {
 			return httpsRefusal(err)
 		}
 		return nil
 	}
 	to, _ := netip.ParseAddrPort(strings.TrimSuffix(strings.TrimPrefix(w.config.Origin, "http://"), "/"))
-	var move *WebServerMove
+	var move *webServerMove
 	if w.config.NoClients {
 		w.moveErr = errors.New("with --no-clients, moving it would make the site unavailable on this host")
-	} else if to.Addr() != Loopback || w.config.Address.Port() != 80 {
+	} else if to.Addr() != loopback || w.config.Address.Port() != 80 {
 		w.moveErr = errors.New("setup can only move it from port 80 to an --origin such as " + DefaultOriginURL)
 	} else {
-		move, w.moveErr = PlanMove(w.ctx, w.portOwner, to.Port(), filepath.Dir(w.opt.ConfigPath))
+		move, w.moveErr = planMove(w.ctx, w.portOwner, to.Port(), filepath.Dir(w.opt.ConfigPath))
 	}
 	if w.moveErr != nil {
-		if UsesHTTPSPort(w.portOwner) {
+		if usesHTTPSPort(w.portOwner) {
 			return httpsRefusal(fmt.Errorf("%s serves HTTPS and cannot be moved: %w", w.portOwner, w.moveErr))
 		}
 		return nil
@@ -50,7 +50,7 @@ func (w *wizard) checkOrigin() error {
 	if w.config.Origin == "" || w.move != nil {
 		return nil
 	}
-	if err := CheckOrigin(w.ctx, w.parsed.Serve[0].Origin); err != nil {
+	if err := checkOrigin(w.ctx, w.parsed.Serve[0].Origin); err != nil {
 		return httpsRefusal(err)
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 )
 
 func (w *wizard) chooseAddress() error {
-	all, err := InterfaceAddresses()
+	all, err := interfaceAddresses()
 	if err != nil {
 		return err
 	}
@@ -18,7 +18,7 @@ func (w *wizard) chooseAddress() error {
 		names = append(names, fmt.Sprintf("%v (%s)", a.Addr(), a.Interface))
 	}
 	available, wanted := cmp.Or(strings.Join(names, ", "), "only loopback"), w.opt.Address
-	if guess, _ := GuessAddress(all); wanted == "" && len(all) > 1 {
+	if guess, _ := guessAddress(all); wanted == "" && len(all) > 1 {
 		if wanted, err = w.prompt("This host has "+available+". Which address do other hosts use to reach it?",
 			guess.Addr().String()); err != nil {
 			return err
@@ -27,10 +27,10 @@ func (w *wizard) chooseAddress() error {
 	if wanted != "" {
 		network, _ := netip.ParsePrefix(wanted)
 		addr, _ := netip.ParseAddr(wanted)
-		all = slices.DeleteFunc(all, func(a InterfaceAddress) bool { return a.Addr() != addr && !network.Contains(a.Addr()) })
+		all = slices.DeleteFunc(all, func(a interfaceAddress) bool { return a.Addr() != addr && !network.Contains(a.Addr()) })
 	}
 	var ok bool
-	if w.address, ok = GuessAddress(all); !ok {
+	if w.address, ok = guessAddress(all); !ok {
 		return usagef("setup: set --address to one of this host's addresses: %s", available)
 	}
 	w.config.Address = netip.AddrPortFrom(w.address.Addr(), uint16(w.opt.Port))
@@ -63,15 +63,15 @@ func (w *wizard) inspectHost() error {
 		printRow("multicast", w.address.Interface+" supports it; if the network does not, as in most "+
 			"clouds, use --peer")
 	}
-	w.portOwner = w.env.Sanitize(PortOwner(w.config.Address))
+	w.portOwner = w.env.Sanitize(findPortOwner(w.config.Address))
 	printRow(fmt.Sprint("port ", w.config.Address.Port()), cmp.Or(w.portOwner, "free"))
-	status, err := HTTPStatus(w.ctx, DefaultOriginURL)
+	status, err := fetchHTTPStatus(w.ctx, DefaultOriginURL)
 	if w.hasWebServer = err == nil || w.portOwner != ""; err == nil {
 		printRow("port 8080", fmt.Sprint("a web server responds with ", status))
 	} else {
 		printRow("port 8080", "no web server")
 	}
-	printRow("firewall", DescribeFirewall(w.ctx, w.config.Address.Port()))
+	printRow("firewall", describeFirewall(w.ctx, w.config.Address.Port()))
 	return nil
 }
 
