@@ -1,19 +1,18 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"backhand/agent"
-	"backhand/gossip/node"
 )
 
 const banHostsHelp = "Another host applies the change only if keys are enforced and its node.obey lists " +
@@ -111,7 +110,7 @@ func checkBanReport(r agent.BanReport, isStrict bool) error {
 }
 
 func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	w := bufio.NewWriter(out)
 	switch {
 	case r.Ban != nil && r.Changed && !isUnban:
 		fmt.Fprintf(w, "banned %s %s\n", r.Network, formatBanEnd(r.Ban.Expires))
@@ -122,6 +121,7 @@ func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
 	default:
 		fmt.Fprintf(w, "%s has no ban of its own\n", r.Network)
 	}
+	var rows [][]string
 	for _, h := range r.Hosts {
 		result := "applied"
 		if h.Problem != "" {
@@ -129,8 +129,9 @@ func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
 		} else if h.Exempt != "" {
 			result = "not applied to " + h.Exempt
 		}
-		fmt.Fprintf(w, "  %s\t%s\n", node.Printable(h.Name), node.Printable(result))
+		rows = append(rows, []string{"  " + h.Name, result})
 	}
+	fmt.Fprint(w, formatFullTable(rows))
 	if r.IsLocal {
 		fmt.Fprintln(w, "this affects only this host, because keys are not enforced")
 	}
@@ -167,13 +168,13 @@ func runBanList(c *cli.Context) error {
 		_, err = fmt.Fprintln(c.App.Writer, "no bans")
 		return err
 	}
-	w := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NETWORK\tBANNED\tBY\tREASON")
+	rows := [][]string{{"NETWORK", "BANNED", "BY", "REASON"}}
 	for _, b := range all {
 		if b.Note != "" {
 			b.Reason = strings.TrimSpace(b.Reason + " (" + b.Note + ")")
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", b.Network, formatBanEnd(b.Expires), b.By, b.Reason)
+		rows = append(rows, []string{fmt.Sprint(b.Network), formatBanEnd(b.Expires), b.By, b.Reason})
 	}
-	return w.Flush()
+	_, err = io.WriteString(c.App.Writer, formatFullTable(rows))
+	return err
 }

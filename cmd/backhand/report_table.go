@@ -23,17 +23,14 @@ type reportColumn struct {
 // formatReportTable returns the header and one line per row. It escapes the cells, and shortens the
 // widest columns until the table fits reportWidth.
 func formatReportTable(columns []reportColumn, rows [][]string) (lines []string) {
-	header, widths := make([]string, len(columns)), make([]int, len(columns))
+	header := make([]string, len(columns))
 	for i, c := range columns {
 		header[i] = c.title
 	}
 	rows = slices.Insert(rows, 0, header)
-	total := 2 * (len(columns) - 1)
-	for i := range columns {
-		for _, row := range rows {
-			widths[i] = max(widths[i], utf8.RuneCountInString(row[i]))
-		}
-		total += widths[i]
+	widths, total := measureColumns(rows), 2*(len(columns)-1)
+	for _, width := range widths {
+		total += width
 	}
 	for ; total > reportWidth; total-- {
 		widest := -1
@@ -52,17 +49,48 @@ func formatReportTable(columns []reportColumn, rows [][]string) (lines []string)
 		widths[i] = max(widths[i], 1) // for a dash
 	}
 	for _, row := range rows {
-		var line strings.Builder
+		cells := make([]string, len(row))
 		for i, cell := range row {
-			format := "%-*s  "
+			cells[i] = shortenCell(cmp.Or(node.Printable(cell), "-"), widths[i])
 			if columns[i].isNumeric {
-				format = "%*s  "
+				cells[i] = fmt.Sprintf("%*s", widths[i], cells[i])
 			}
-			fmt.Fprintf(&line, format, widths[i], shortenCell(cmp.Or(node.Printable(cell), "-"), widths[i]))
 		}
-		lines = append(lines, shortenCell(strings.TrimRight(line.String(), " "), reportWidth))
+		lines = append(lines, shortenCell(formatRow(cells, widths), reportWidth))
 	}
 	return lines
+}
+
+// formatFullTable escapes the cells and aligns them to the left, without shortening any. Each line
+// ends with a newline.
+func formatFullTable(rows [][]string) string {
+	var table strings.Builder
+	widths := measureColumns(rows)
+	for _, row := range rows {
+		table.WriteString(node.Printable(formatRow(row, widths)) + "\n")
+	}
+	return table.String()
+}
+
+// measureColumns returns the width of the widest cell in each column.
+func measureColumns(rows [][]string) (widths []int) {
+	for _, row := range rows {
+		for i, cell := range row {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
+		}
+	}
+	return widths
+}
+
+func formatRow(cells []string, widths []int) string {
+	var line strings.Builder
+	for i, cell := range cells {
+		fmt.Fprintf(&line, "%-*s  ", widths[i], cell)
+	}
+	return strings.TrimRight(line.String(), " ")
 }
 
 // shortenCell replaces the end of s with ".." if s is wider than width.

@@ -1,13 +1,13 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
@@ -71,25 +71,22 @@ func runSplit(c *cli.Context) error {
 }
 
 func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	line := func(cells ...string) {
-		for i := range cells {
-			cells[i] = node.Printable(cells[i])
-		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
-	}
+	w := bufio.NewWriter(out)
+	line := func(text string) { fmt.Fprintln(w, node.Printable(text)) }
 	for i, r := range reports {
 		if i > 0 {
-			line()
+			line("")
 		}
 		if r.Override != nil {
 			line(fmt.Sprintf("route %s: %v, set by %s", r.Route, r.Override, r.By))
 		} else {
 			line(fmt.Sprintf("route %s: the shares of the configuration file", r.Route))
 		}
+		var nodes [][]string
 		for _, n := range r.Nodes {
-			line("  "+n.Name, describeSplitNode(n, r.Override != nil, isChange))
+			nodes = append(nodes, []string{"  " + n.Name, describeSplitNode(n, r.Override != nil, isChange)})
 		}
+		fmt.Fprint(w, formatFullTable(nodes))
 		if len(r.Unreached) > 0 {
 			line("no answer from these web servers, which matters only if they have the route: " +
 				strings.Join(r.Unreached, ", "))
@@ -98,16 +95,19 @@ func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool
 			line("no load balancer that answered has this split")
 			continue
 		}
-		line()
-		line("FARM", "REQUESTS/S", "ERRORS", "P50", "P99")
+		line("")
+		farms := [][]string{{"FARM", "REQUESTS/S", "ERRORS", "P50", "P99"}}
 		for _, s := range r.Sides {
 			if s.Rate == 0 {
-				line(s.Farm, "0", "-", "-", "-")
+				farms = append(farms, []string{s.Farm, "0", "-", "-", "-"})
 				continue
 			}
-			line(s.Farm, fmt.Sprintf("%.1f", s.Rate), fmt.Sprintf("%.1f%%", 100*s.ErrorRate),
-				fmt.Sprintf("%.1f ms", 1000*s.P50), fmt.Sprintf("%.1f ms", 1000*s.P99))
+			farms = append(farms, []string{
+				s.Farm, fmt.Sprintf("%.1f", s.Rate), fmt.Sprintf("%.1f%%", 100*s.ErrorRate),
+				fmt.Sprintf("%.1f ms", 1000*s.P50), fmt.Sprintf("%.1f ms", 1000*s.P99),
+			})
 		}
+		fmt.Fprint(w, formatFullTable(farms))
 	}
 	return w.Flush()
 }
