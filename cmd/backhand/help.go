@@ -92,15 +92,10 @@ func (h helpPrinter) printDescription(description string) {
 
 // printWrapped prints head followed by text, and indents continuation lines to the width of head.
 func (h helpPrinter) printWrapped(head, text string) {
-	line := head
-	for word := range strings.FieldsSeq(text) {
-		if len(line) > len(head) && len(line)+len(word) > h.width {
-			fmt.Fprintln(h.w, strings.TrimRight(line, " "))
-			line = strings.Repeat(" ", len(head))
-		}
-		line += word + " "
+	text = strings.Join(strings.Fields(text), " ")
+	for _, line := range wrapText(head, text, h.width, maxHelpWidth) {
+		fmt.Fprintln(h.w, line)
 	}
-	fmt.Fprintln(h.w, strings.TrimRight(line, " "))
 }
 
 // A paragraph is a block of lines in a command's description.

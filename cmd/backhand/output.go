@@ -55,3 +55,25 @@ func pluralize(n int, noun string) string {
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }
+
+// wrapText breaks text at spaces into lines of width columns. The first line begins with prefix,
+// and the others are indented as far. A word that does not fit is split after maxWord characters.
+func wrapText(prefix, text string, width, maxWord int) (lines []string) {
+	width = max(width-len(prefix), 1)
+	for rest := []rune(text); len(rest) > 0; prefix = strings.Repeat(" ", len(prefix)) {
+		isBreak := func(i int) bool { return i == len(rest) || rest[i] == ' ' }
+		end := min(width, len(rest))
+		for end > 0 && !isBreak(end) {
+			end--
+		}
+		if end == 0 {
+			for end = width; end < maxWord && !isBreak(end); end++ {
+			}
+		}
+		lines = append(lines, prefix+string(rest[:end]))
+		if rest = rest[end:]; len(rest) > 0 && rest[0] == ' ' {
+			rest = rest[1:]
+		}
+	}
+	return lines
+}

@@ -101,22 +101,9 @@ func shortenCell(s string, width int) string {
 	return s
 }
 
-// wrapReportText escapes text and breaks it into lines that fit reportWidth. The first line begins
-// with prefix, and the others are indented as far.
-func wrapReportText(prefix, text string) (lines []string) {
-	width := reportWidth - len(prefix)
-	for rest := []rune(node.Printable(text)); len(rest) > 0; prefix = strings.Repeat(" ", len(prefix)) {
-		end, next := len(rest), len(rest)
-		if end > width {
-			for end = width; end > 0 && rest[end] != ' '; end-- {
-			}
-			if next = end + 1; end == 0 {
-				end, next = width, width
-			}
-		}
-		lines, rest = append(lines, prefix+string(rest[:end])), rest[next:]
-	}
-	return lines
+// wrapReportText escapes text and breaks it into lines that fit reportWidth; see wrapText.
+func wrapReportText(prefix, text string) []string {
+	return wrapText(prefix, node.Printable(text), reportWidth, reportWidth-len(prefix))
 }
 
 // formatMissingHosts names the hosts that did not answer, grouped by reason.
