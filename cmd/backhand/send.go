@@ -153,17 +153,6 @@ func (s *statsSender) primeSampler(ctx context.Context) error {
 	return sleepContext(ctx, cpuSampleDuration)
 }
 
-func sleepContext(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
-}
-
 // pushLoop pushes until ctx is canceled. It reports each new error once, and reports recovery.
 func (s *statsSender) pushLoop(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
