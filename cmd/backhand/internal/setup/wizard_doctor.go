@@ -17,14 +17,16 @@ func (w *wizard) runDoctorChecks() error {
 	if err != nil {
 		return err
 	}
-	if !w.hasPeers && !w.opt.HasKeys {
-		excuseFirstHost(report, w.config.Origin != "")
+	if !w.hasPeers {
+		excuseMissingPeers(report, w.config.Origin != "", w.generatedKey)
 	}
 	return report.WriteText(w.out)
 }
 
-// excuseFirstHost turns the failures that only mean "no other host yet" into notes.
-func excuseFirstHost(report *doctor.Report, hasOrigin bool) {
+// excuseMissingPeers turns the failures that may only mean "no other host yet" into notes. Only a
+// new key proves that this host is the first. Any other may have failed to join, so it keeps the
+// diagnosis and the remedy.
+func excuseMissingPeers(report *doctor.Report, hasOrigin, hasNewKey bool) {
 	failed := report.Failed
 	for i := range report.Checks {
 		c := &report.Checks[i]
@@ -32,21 +34,26 @@ func excuseFirstHost(report *doctor.Report, hasOrigin bool) {
 		case c.State != doctor.Fail:
 			continue
 		case c.Check == "peers", c.Check == "answers":
-			c.Text = "no other host has joined yet"
+			if hasNewKey {
+				c.Text, c.Do = "no other host has joined yet", ""
+			}
 		case c.Check == "requests" && !hasOrigin && strings.Contains(c.Text, "has no members") &&
 			!strings.Contains(c.Text, "also problems"):
-			c.Text = "no web server has joined yet"
+			c.Text, c.Do = "no web server has joined yet", ""
 		default:
 			continue
 		}
-		c.State, c.Do = doctor.Note, ""
+		c.State = doctor.Note
 		report.Failed--
 	}
 	switch {
 	case report.Failed == failed:
-	case report.Failed == 0:
+	case report.Failed > 0:
+		report.Verdict = "Fix the failed checks, and run 'backhand doctor' again."
+	case hasNewKey:
 		report.Verdict = "This is the first host. Run 'backhand doctor' again when the others are up."
 	default:
-		report.Verdict = "Fix the failed checks, and run 'backhand doctor' again."
+		report.Verdict = "No other host was found, which is normal on the first host. If others are " +
+			"running, this host has NOT joined them: see the notes above, and run 'backhand doctor' again."
 	}
 }
