@@ -140,3 +140,10 @@ func runSystemctl(ctx context.Context, words ...string) error {
 	_, err := runCommand(ctx, append([]string{"systemctl"}, words...)...)
 	return err
 }
+
+// isSystemdRunning reports whether systemd manages this host, as sd_booted(3) does. A container may
+// have systemctl without it.
+func isSystemdRunning() bool {
+	info, err := os.Stat("/run/systemd/system")
+	return err == nil && info.IsDir()
+}

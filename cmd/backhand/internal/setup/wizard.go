@@ -53,7 +53,8 @@ type wizard struct {
 
 	address       interfaceAddress
 	portOwner     string // the program that uses the agent's port, if any
-	hasWebServer  bool   // a web server seems to be running
+	hasSystemd    bool
+	hasWebServer  bool // a web server seems to be running
 	config        hostConfig
 	parsed        *config.Config
 	newKeyFile    string         // contents of the key file to create, if any
@@ -181,16 +182,12 @@ func (w *wizard) applyChanges() (err error) {
 
 // startAndVerify starts the services if requested, runs check and doctor, and prints next steps.
 func (w *wizard) startAndVerify() error {
-	enable := []string{"enable", "--now", "backhand.service"}
-	if len(w.config.Shared) > 0 {
-		enable = append(enable, "backhand-addresses.service")
-	}
 	if _, err := user.LookupGroup(keyGroup); err != nil && w.config.KeyFile != "" {
 		fmt.Fprintf(w.out, "The agent's user must be able to read %s: see install.md in the "+
 			"manual.\n", w.config.KeyFile)
 	}
 	if w.startServices {
-		if err := runSystemctl(w.ctx, enable...); err != nil {
+		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
@@ -202,14 +199,7 @@ func (w *wizard) startAndVerify() error {
 		return err
 	}
 	if !w.startServices {
-		when, how := "", "systemctl "+strings.Join(enable, " ")
-		if w.portOwner != "" {
-			when = ", once " + w.portOwner + " has released the port"
-		}
-		if w.opt.ConfigPath != w.env.ServiceConfigPath {
-			how = "backhand run --config " + shellQuote(w.opt.ConfigPath)
-		}
-		fmt.Fprintf(w.out, "\nNext, on this host%s:\n  %s\n", when, how)
+		w.printStartCommands()
 	}
 	if w.config.Announce {
 		fmt.Fprint(w.out, announceAdvice)

@@ -60,7 +60,7 @@ func (w *wizard) checkOrigin() error {
 func (w *wizard) chooseMove() (err error) {
 	switch {
 	case w.portOwner == "":
-		if !w.startServices && w.opt.ConfigPath == w.env.ServiceConfigPath {
+		if !w.startServices && w.canUseService() {
 			w.startServices, err = w.confirm("Start the agent now and at every boot?", "yes")
 		}
 		return err
@@ -70,7 +70,7 @@ func (w *wizard) chooseMove() (err error) {
 			"web-servers.md in the manual).\n", w.portOwner, w.config.Address.Port(), w.moveErr)
 	default:
 		w.describeMove()
-		if w.moveApproved = w.opt.Move; !w.moveApproved && w.opt.ConfigPath == w.env.ServiceConfigPath {
+		if w.moveApproved = w.opt.Move; !w.moveApproved && w.canUseService() {
 			answer, err := w.prompt(`Apply the changes and start the agent? Type "yes".`, "no")
 			if w.moveApproved = answer == "yes"; err != nil {
 				return err
@@ -81,6 +81,9 @@ func (w *wizard) chooseMove() (err error) {
 	case w.moveApproved:
 		w.startServices = true
 	case w.config.HTTPSOrigin != "" && !w.opt.DryRun:
+		if !w.hasSystemd {
+			return httpsRefusal(errors.New("moving HTTPS sites needs systemd"))
+		}
 		return errors.New("setup: nothing was changed, because the HTTPS sites need the changes " +
 			"above: add --move to apply them")
 	case w.startServices:
@@ -96,7 +99,11 @@ func (w *wizard) describeMove() {
 	if to.HTTPS != "" {
 		addresses += " and " + to.HTTPS
 	}
-	fmt.Fprintf(w.out, "\nThese changes move %s to %s (--move applies them):\n", w.portOwner, addresses)
+	how := "--move applies them"
+	if !w.hasSystemd {
+		how = "apply them manually; --move needs systemd"
+	}
+	fmt.Fprintf(w.out, "\nThese changes move %s to %s (%s):\n", w.portOwner, addresses, how)
 	w.move.WriteDiff(w.out)
 	if to.HTTPS != "" {
 		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\nRequests between the "+

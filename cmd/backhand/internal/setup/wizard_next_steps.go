@@ -7,6 +7,38 @@ import (
 	"strings"
 )
 
+// canUseService reports whether backhand.service can run the new configuration.
+func (w *wizard) canUseService() bool {
+	return w.hasSystemd && w.opt.ConfigPath == w.env.ServiceConfigPath
+}
+
+// enableArgs returns the arguments with which systemctl enables and starts the services.
+func (w *wizard) enableArgs() []string {
+	args := []string{"enable", "--now", "backhand.service"}
+	if len(w.config.Shared) > 0 {
+		args = append(args, "backhand-addresses.service")
+	}
+	return args
+}
+
+// printStartCommands prints how to start the agent on this host.
+func (w *wizard) printStartCommands() {
+	when := ""
+	if w.portOwner != "" {
+		when = ", once " + w.portOwner + " has released the port"
+	}
+	fmt.Fprintf(w.out, "\nNext, on this host%s:\n", when)
+	if w.canUseService() {
+		fmt.Fprintln(w.out, "  systemctl", strings.Join(w.enableArgs(), " "))
+		return
+	}
+	file := shellQuote(w.opt.ConfigPath)
+	fmt.Fprintln(w.out, "  backhand run --config", file)
+	if len(w.config.Shared) > 0 {
+		fmt.Fprintln(w.out, "  backhand addresses --config", file, "   # at the same time, as root")
+	}
+}
+
 // printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (w *wizard) printOtherHostCommands() {
 	flag := func(name string, values ...string) (text string) {

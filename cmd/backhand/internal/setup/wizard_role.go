@@ -63,6 +63,7 @@ func (w *wizard) inspectHost() error {
 		printRow("multicast", w.address.Interface+" supports it; if the network does not, as in most "+
 			"clouds, use --peer")
 	}
+	w.hasSystemd = isSystemdRunning()
 	w.portOwner = w.env.Sanitize(findPortOwner(w.config.Address))
 	printRow(fmt.Sprint("port ", w.config.Address.Port()), cmp.Or(w.portOwner, "free"))
 	status, err := fetchHTTPStatus(w.ctx, DefaultOriginURL)

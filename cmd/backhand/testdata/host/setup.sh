@@ -90,6 +90,15 @@ said 'conf.d/shop.toml:3: unknown setting route.answr'
 sed -i s/answr/answer/ /etc/backhand/conf.d/shop.toml
 chmod -R a+rX /etc/backhand
 
+: Without systemd, it neither offers nor recommends the services.
+rmdir /run/systemd/system
+exits 0 script -qec 'backhand setup' /dev/null <<<$'\nn\n\n10.58.4.100\n\nno'
+said 'backhand run --config /etc/backhand/backhand.toml'
+said 'backhand addresses --config /etc/backhand/backhand.toml'
+! said 'systemctl|Start the agent' || false
+rm /etc/backhand/{backhand.toml,keys}
+mkdir /run/systemd/system
+
 : A first load balancer that runs has no failed check.
 exits 0 backhand setup --balancer --start --peer 10.58.4.1 --peer 10.58.4.2
 said 'This is the first host'
