@@ -1,0 +1,15 @@
+// The benchmarks, bench and testbed, and their shared code. They run backhand as a binary and import
+// none of its packages.
+module backhand/contrib
+
+go 1.26.0
+
+require github.com/quic-go/quic-go v0.66.0 // HTTP/3 client of bench's load generator
+
+require (
+	github.com/quic-go/qpack v0.6.0 // indirect
+	golang.org/x/crypto v0.59.0 // indirect
+	golang.org/x/net v0.63.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
+)
