@@ -1,19 +1,14 @@
 package main
 
 import (
-	"context"
 	cryptorand "crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 )
 
 // These identify the measured binary and the binary of -compare in samples and reports.
@@ -21,41 +16,6 @@ const (
 	backhandName = "backhand"
 	comparedName = "other-backhand"
 )
-
-// findRepoRoot returns the root of the backhand repository that contains the working directory.
-func findRepoRoot() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for {
-		text, err := os.ReadFile(filepath.Join(dir, "go.mod"))
-		if err == nil && strings.HasPrefix(string(text), "module "+backhandName+"\n") {
-			return dir, nil
-		}
-		if dir == filepath.Dir(dir) {
-			return "", errors.New("not in a clone of backhand: run this inside one, or pass a binary with -backhand")
-		}
-		dir = filepath.Dir(dir)
-	}
-}
-
-// buildBackhand builds the binary from the repository at root and returns its commit. It uses the
-// release profile, unless flags has -pgo=off.
-func buildBackhand(ctx context.Context, root, to string, progress io.Writer, flags []string) (commit string, err error) {
-	args := []string{"build", "-buildvcs=false", "-pgo=" + releaseProfile, "-o", to}
-	c := exec.CommandContext(ctx, "go", slices.Concat(args, flags, []string{"./cmd/backhand"})...)
-	c.Dir, c.Stdout, c.Stderr = root, progress, progress
-	c.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if err := c.Run(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/backhand in %s: %w", root, err)
-	}
-	out, err := exec.CommandContext(ctx, "git", "-C", root, "describe", "--always", "--dirty").Output()
-	if err != nil {
-		return "unknown commit", nil // git is missing, or root is not a repository
-	}
-	return strings.TrimSpace(string(out)), nil
-}
 
 // backhandSubjects returns the measured binary in a row, followed by the same binary in the row's
 // baseline and the binary of -compare, if there are any.

@@ -7,10 +7,11 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/contrib/internal/repo"
 )
 
 type options struct {
@@ -162,18 +163,8 @@ func (b *bench) run(ctx context.Context) error {
 
 // ensureBinary builds backhand with the flags for go build, unless -backhand was given.
 func (b *bench) ensureBinary(ctx context.Context, flags ...string) error {
-	if b.opt.binary != "" {
-		b.binary, b.commit = b.opt.binary, "as given"
-		_, err := os.Stat(b.binary)
-		return err
-	}
-	root, err := findRepoRoot()
-	if err != nil {
-		return err
-	}
-	b.binary = filepath.Join(b.dir, backhandName)
-	fmt.Fprintln(b.progress, "building ./cmd/backhand in", root)
-	b.commit, err = buildBackhand(ctx, root, b.binary, b.progress, flags)
+	var err error
+	b.binary, b.commit, err = repo.EnsureBinary(ctx, b.opt.binary, b.dir, b.progress, flags...)
 	return err
 }
 

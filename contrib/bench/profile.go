@@ -15,15 +15,14 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"backhand/contrib/internal/repo"
 )
 
 const (
 	pgoCommand   = "pgo"   // the subcommand that regenerates release.pgo
 	mutexCommand = "mutex" // the subcommand that reports contended locks
 )
-
-// releaseProfile is the profile that releases are optimized with, relative to the repository.
-const releaseProfile = "cmd/backhand/release.pgo"
 
 // pgoMix lists the tests of each row that release.pgo is made from.
 var pgoMix = []struct{ row, tests string }{
@@ -35,12 +34,12 @@ var pgoMix = []struct{ row, tests string }{
 }
 
 func runPGO(ctx context.Context, args []string, progress io.Writer) error {
-	root, err := findRepoRoot()
+	root, err := repo.FindRoot()
 	if err != nil {
 		return err
 	}
 	f := flag.NewFlagSet(pgoCommand, flag.ContinueOnError)
-	output := f.String("o", filepath.Join(root, releaseProfile), "the file to write")
+	output := f.String("o", filepath.Join(root, repo.ReleaseProfile), "the file to write")
 	if err := parseOnlyFlags(f, args, progress); err != nil {
 		return err
 	}
@@ -94,7 +93,7 @@ func runMutex(ctx context.Context, args []string, out, progress io.Writer) error
 // newProfilingBench builds backhand with conf/profile_hook.go.txt, so that the product needs no
 // code for profiling, and starts the origin.
 func newProfilingBench(ctx context.Context, perTest time.Duration, progress io.Writer) (*bench, error) {
-	root, err := findRepoRoot()
+	root, err := repo.FindRoot()
 	if err != nil {
 		return nil, err
 	}

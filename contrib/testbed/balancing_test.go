@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"backhand/contrib/internal/repo"
 )
 
 // These settings shorten the balancing benchmark to two minutes. Each policy runs for only a few
@@ -190,7 +192,7 @@ func buildPrograms(t *testing.T) (self, agent string) {
 			return
 		}
 		var root string
-		if root, b.err = findRepoRoot(); b.err != nil {
+		if root, b.err = repo.FindRoot(); b.err != nil {
 			return
 		}
 		for _, c := range [][]string{{root, "backhand", "./cmd/backhand"}, {".", "testbed", "."}} {

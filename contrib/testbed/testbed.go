@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"backhand/contrib/internal/repo"
 	"backhand/contrib/testbed/load"
 )
 
@@ -43,7 +44,7 @@ func (b *testbed) prepare(ctx context.Context, measurements []measurement) (err 
 	if err := os.Chmod(b.dir, 0o755); err != nil { // for servers that drop root
 		return err
 	}
-	if b.binary, b.commit, err = ensureBinary(ctx, b.opt.binary, b.dir, b.progress); err != nil {
+	if b.binary, b.commit, err = repo.EnsureBinary(ctx, b.opt.binary, b.dir, b.progress); err != nil {
 		return err
 	}
 	if len(measurements) > 0 {
