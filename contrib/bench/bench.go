@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/contrib/internal/repo"
+	"backhand/contrib/internal/stats"
 )
 
 type options struct {
@@ -287,7 +288,7 @@ func (b *bench) compareSubjects(ctx context.Context, r row, t test, subjects []s
 // isPrecise reports whether backhand's CPU ratio to each peer has the precision of the options.
 func (b *bench) isPrecise(r row, t test, peers []subject) bool {
 	return b.opt.precision == 0 || !slices.ContainsFunc(peers, func(p subject) bool {
-		return !b.ratioTo(p.name, r, t, "cpu").isWithin(b.opt.precision)
+		return !b.ratioTo(p.name, r, t, "cpu").IsWithin(b.opt.precision)
 	})
 }
 
@@ -315,10 +316,10 @@ func (b *bench) record(ctx context.Context, r row, t test, first, reps int, subj
 func (s sample) summary() string {
 	var words []string
 	for _, k := range slices.Sorted(maps.Keys(s.Values)) {
-		words = append(words, k+"="+formatNumber(s.Values[k]))
+		words = append(words, k+"="+stats.FormatNumber(s.Values[k]))
 	}
 	if s.OtherCores > busyCoresThreshold {
-		words = append(words, "other="+formatNumber(s.OtherCores))
+		words = append(words, "other="+stats.FormatNumber(s.OtherCores))
 	}
 	if s.Bad > 0 {
 		words = append(words, fmt.Sprintf("BAD %d: %s", s.Bad, s.Reason))
@@ -338,11 +339,11 @@ func (b *bench) addSummaryNotes() {
 			logged[s.Proxy] = append(logged[s.Proxy], l)
 		}
 	}
-	if o := spreadOf(other); o.Median > busyCoresThreshold {
+	if o := stats.SpreadOf(other); o.Median > busyCoresThreshold {
 		b.addNote(fmt.Sprintf("other processes used %.2f cores (median; maximum %.2f)", o.Median, o.Max))
 	}
 	for _, name := range slices.Sorted(maps.Keys(logged)) {
-		if l := spreadOf(logged[name]); l.Min < .99 {
+		if l := stats.SpreadOf(logged[name]); l.Min < .99 {
 			b.addNote(fmt.Sprintf("%s wrote %.0f %% of its log lines (median; at least %.0f %%)", name, 100*l.Median, 100*l.Min))
 		}
 	}

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/contrib/internal/stats"
 )
 
 // instructionsCommand is the subcommand that counts instructions per request with callgrind.
@@ -36,8 +38,8 @@ const (
 // instructionCount is the result for one agent.
 type instructionCount struct {
 	role       string
-	perRequest spread // over the windows
-	file       string // callgrind's output for the cheapest window
+	perRequest stats.Spread // over the windows
+	file       string       // callgrind's output for the cheapest window
 }
 
 func runInstructions(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -163,7 +165,7 @@ func readWindows(dir, role string) (c instructionCount, err error) {
 		v := float64(total) / (windowRounds * lockstepConns)
 		values, files[v] = append(values, v), file
 	}
-	s := spreadOf(values)
+	s := stats.SpreadOf(values)
 	return instructionCount{role, s, files[s.Min]}, nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"backhand/contrib/internal/stats"
 )
 
 func TestCheckBudget(t *testing.T) {
@@ -17,8 +19,8 @@ func TestCheckBudget(t *testing.T) {
 		want  error
 	}{{100, nil}, {101, errOverBudget}} {
 		counts := []instructionCount{
-			{role: "agent", perRequest: spreadOf([]float64{500, c.count, 300})},
-			{role: "front", perRequest: spreadOf([]float64{1})},
+			{role: "agent", perRequest: stats.SpreadOf([]float64{500, c.count, 300})},
+			{role: "front", perRequest: stats.SpreadOf([]float64{1})},
 		}
 		if err := checkBudget(io.Discard, counts, "# agent 1\nagent  100\nfront 5\n"); !errors.Is(err, c.want) {
 			t.Errorf("%v instructions: got %v, want %v", c.count, err, c.want)

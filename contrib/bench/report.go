@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"backhand/contrib/internal/stats"
 )
 
 // writeReport writes the results as Markdown tables.
@@ -105,7 +107,7 @@ type jsonRatio struct {
 	Test   string `json:"test"`
 	Peer   string `json:"peer"`
 	Metric string `json:"metric"`
-	spread
+	stats.Spread
 }
 
 func (b *bench) saveJSON(path string) error {

@@ -4,27 +4,9 @@ import (
 	"math"
 	"strings"
 	"testing"
-)
 
-func TestSpread(t *testing.T) {
-	for _, row := range []struct {
-		figures []float64
-		want    spread
-		text    string
-	}{
-		{nil, spread{}, "-"},
-		{[]float64{2}, spread{2, 2, 2, 2, 2, 1}, "2.00 [2.00-2.00]"},
-		{[]float64{3, 1, 2}, spread{2, 1, 3, 1, 3, 3}, "2.00 [1.00-3.00]"},
-		{[]float64{30, 1, 2, 400}, spread{16, 1, 400, 1, 400, 4}, "16.00 [1.00-400]"},
-		{[]float64{30.04}, spread{30.04, 30.04, 30.04, 30.04, 30.04, 1}, "30.0 [30.0-30.0]"},
-		{[]float64{9, 8, 7, 6, 5, 4, 3, 2, 1}, spread{5, 1, 9, 2, 8, 9}, "5.00 [2.00-8.00]"},
-	} {
-		got := spreadOf(row.figures)
-		if got != row.want || got.String() != row.text {
-			t.Errorf("%v: got %+v %q, want %+v %q", row.figures, got, got, row.want, row.text)
-		}
-	}
-}
+	"backhand/contrib/internal/stats"
+)
 
 // samplesOf returns one benchmark sample for each value in the figures argument, as if from
 // successive repetitions. The key argument names the metric that holds the value.
@@ -43,7 +25,7 @@ func TestRatiosArePairedByRepetition(t *testing.T) {
 	theirs := samplesOf("four", "k64", "haproxy", "cpu", 10, 20, 40, 0)
 	others := samplesOf("four", "k512", "haproxy", "cpu", 1, 1, 1, 1)
 	all := append(append(mine, theirs...), others...)
-	if got, want := ratio(all, a, b, "cpu"), (spread{1, .9, 1.1, .9, 1.1, 3}); math.Abs(got.Median-want.Median)+math.Abs(got.Min-want.Min)+
+	if got, want := ratio(all, a, b, "cpu"), (stats.Spread{Median: 1, Min: .9, Max: 1.1, N: 3}); math.Abs(got.Median-want.Median)+math.Abs(got.Min-want.Min)+
 		math.Abs(got.Max-want.Max) > 1e-9 || got.N != want.N {
 		t.Errorf("got %+v, want %+v (a repetition without a value has no ratio)", got, want)
 	}
@@ -93,21 +75,5 @@ func TestReport(t *testing.T) {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, &out)
 		}
-	}
-}
-
-func TestConfidenceInterval(t *testing.T) {
-	// The expected values are the critical values of a two-sided sign test at the 5% level, by
-	// sample size.
-	for n, want := range map[int]int{1: 0, 6: 0, 8: 0, 9: 1, 12: 2, 20: 5, 50: 17, 100: 39, 2000: 955} {
-		if got := countOutsideInterval(n); got != want {
-			t.Errorf("%d values: %d beyond each end, want %d", n, got, want)
-		}
-	}
-	if spreadOf([]float64{1, 1, 1, 1, 1}).isWithin(.05) {
-		t.Error("five values count as precise")
-	}
-	if s := spreadOf([]float64{.1, .96, 1, 1, 1, 1, 1, 1.02, 9}); !s.isWithin(.05) || s.isWithin(.03) {
-		t.Errorf("%v: want an interval within 5%% but not 3%%", s)
 	}
 }

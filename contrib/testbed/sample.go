@@ -2,9 +2,9 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
+	"backhand/contrib/internal/stats"
 	"backhand/contrib/testbed/load"
 )
 
@@ -73,10 +73,10 @@ func (b *testbed) newSample(t measurement, r load.Result, used map[string]float6
 	}
 	n := max(1, float64(len(r.Records)))
 	s.Failed, s.Refusals = float64(failed)/n, r.Refusals/n
-	s.Mean, s.P50, s.P99, s.P999 = mean(latencies), quantile(latencies, .5), quantile(latencies, .99), quantile(latencies, .999)
-	s.WorkMean, s.WorkP50 = mean(works), quantile(works, .5)
+	s.Mean, s.P50, s.P99, s.P999 = mean(latencies), stats.Quantile(latencies, .5), stats.Quantile(latencies, .99), stats.Quantile(latencies, .999)
+	s.WorkMean, s.WorkP50 = mean(works), stats.Quantile(works, .5)
 	s.Void = s.CPU > b.opt.maxCPUShare || s.SendDelayP99 > maxSendDelayMillis
-	s.P99Before, s.P99After = quantile(before, .99), quantile(later, .99)
+	s.P99Before, s.P99After = stats.Quantile(before, .99), stats.Quantile(later, .99)
 	return s
 }
 
@@ -87,15 +87,6 @@ func mean(list []float64) (m float64) {
 		m += v / float64(len(list))
 	}
 	return m
-}
-
-// quantile sorts list and returns its q-quantile, or 0 if it is empty.
-func quantile(list []float64, q float64) float64 {
-	if len(list) == 0 {
-		return 0
-	}
-	slices.Sort(list)
-	return list[min(len(list)-1, int(q*float64(len(list))))]
 }
 
 // summary formats the sample for the progress output.

@@ -2,10 +2,12 @@ package main
 
 import (
 	"fmt"
-	"slices"
+
+	"backhand/contrib/internal/stats"
 )
 
-// spread is the median, minimum and maximum of some values.
+// spread is the median, minimum and maximum of some values. A run has too few repetitions for a
+// confidence interval.
 type spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
@@ -14,15 +16,8 @@ type spread struct {
 }
 
 func spreadOf(values []float64) spread {
-	if len(values) == 0 {
-		return spread{}
-	}
-	s := slices.Sorted(slices.Values(values))
-	m := s[len(s)/2]
-	if len(s)%2 == 0 {
-		m = (s[len(s)/2-1] + m) / 2
-	}
-	return spread{m, s[0], s[len(s)-1], len(s)}
+	s := stats.SpreadOf(values)
+	return spread{s.Median, s.Min, s.Max, s.N}
 }
 
 // format formats the spread, using the fmt verb for each number.

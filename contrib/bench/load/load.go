@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"backhand/contrib/internal/stats"
 )
 
 // Spec describes the load to generate.
@@ -151,9 +153,5 @@ func (r Result) withLatencies(secs float64, latencies []uint32) Result {
 
 // quantile returns the q-quantile in microseconds of sorted latencies given in latencyUnit.
 func quantile(sorted []uint32, q float64) float64 {
-	if len(sorted) == 0 {
-		return 0
-	}
-	i := min(len(sorted)-1, int(q*float64(len(sorted))))
-	return float64(sorted[i]) * float64(latencyUnit) / float64(time.Microsecond)
+	return float64(stats.Quantile(sorted, q)) * float64(latencyUnit) / float64(time.Microsecond)
 }

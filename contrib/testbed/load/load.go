@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/contrib/internal/stats"
 	"backhand/contrib/testbed/h1"
 	"backhand/contrib/testbed/trace"
 )
@@ -127,7 +128,7 @@ func (r *runner) playTrace(ctx context.Context, t trace.Trace) (Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, err
 	}
-	r.result.SendDelayP99 = quantile(r.sendDelays, .99)
+	r.result.SendDelayP99 = stats.Quantile(r.sendDelays, .99)
 	return r.result, nil
 }
 

@@ -3,7 +3,6 @@ package load
 import (
 	"fmt"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 	"unsafe"
@@ -38,13 +37,4 @@ func (c *preciseTimer) sleep(d time.Duration) error {
 	var expired [8]byte
 	_, err := c.file.Read(expired[:])
 	return err
-}
-
-// quantile sorts list and returns its q-quantile.
-func quantile(list []time.Duration, q float64) time.Duration {
-	if len(list) == 0 {
-		return 0
-	}
-	slices.Sort(list)
-	return list[min(len(list)-1, int(q*float64(len(list))))]
 }
