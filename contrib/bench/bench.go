@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/contrib/internal/proc"
 	"backhand/contrib/internal/repo"
 	"backhand/contrib/internal/stats"
 )
@@ -171,14 +172,14 @@ func (b *bench) ensureBinary(ctx context.Context, flags ...string) error {
 
 func (b *bench) warnIfBusy(ctx context.Context) error {
 	const window = 500 * time.Millisecond
-	before, err := readBusySeconds()
+	before, err := proc.ReadBusySeconds()
 	if err != nil {
 		return err
 	}
 	if !sleepOrStop(window, ctx.Done()) {
 		return ctx.Err()
 	}
-	after, err := readBusySeconds()
+	after, err := proc.ReadBusySeconds()
 	if used := (after - before) / window.Seconds(); used > busyCoresThreshold {
 		b.addNote(fmt.Sprintf("%.2f cores were busy before the run: expect noisy results", used))
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"backhand/contrib/internal/proc"
 )
 
 // cpuUsage is CPU time in seconds.
@@ -146,8 +147,8 @@ type procAccount struct{ sessionLeaders *[]int }
 func (p procAccount) usage() (u cpuUsage, err error) {
 	all, err := p.stats()
 	for _, s := range all {
-		u.user += s.user
-		u.system += s.system
+		u.user += s.User
+		u.system += s.System
 	}
 	u.total = u.user + u.system
 	return u, err
@@ -166,25 +167,18 @@ func (p procAccount) cgroup() string { return "" }
 func (p procAccount) close() {}
 
 // stats returns the sessions' processes and their descendants, by PID.
-func (p procAccount) stats() (map[int]procStat, error) {
-	dir, err := os.ReadDir("/proc")
+func (p procAccount) stats() (map[int]proc.Stat, error) {
+	all, err := proc.ReadAllStats()
 	if err != nil {
 		return nil, err
 	}
-	all, ours := map[int]procStat{}, map[int]procStat{}
-	for _, e := range dir {
-		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			if s, err := readStat(pid); err == nil {
-				all[pid] = s
-			}
-		}
-	}
+	ours := map[int]proc.Stat{}
 	for grown := true; grown; {
 		grown = false
 		for pid, s := range all {
 			_, known := ours[pid]
-			_, child := ours[s.ppid]
-			if !known && (child || p.hasSession(s.session)) {
+			_, child := ours[s.Parent]
+			if !known && (child || p.hasSession(s.Session)) {
 				ours[pid], grown = s, true
 			}
 		}
@@ -194,40 +188,6 @@ func (p procAccount) stats() (map[int]procStat, error) {
 
 func (p procAccount) hasSession(session int) bool {
 	return slices.Contains(*p.sessionLeaders, session)
-}
-
-// procStat holds the fields of /proc/PID/stat that bench uses.
-type procStat struct {
-	state         byte // 'Z' for a zombie
-	ppid, session int
-	user, system  float64 // seconds, including reaped children
-	startTicks    uint64  // start time in ticks since boot; detects PID reuse
-}
-
-func readStat(pid int) (procStat, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return procStat{}, err
-	}
-	return parseStat(text)
-}
-
-func parseStat(text []byte) (s procStat, err error) {
-	// The command name in parentheses may contain any character.
-	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if len(f) < 20 {
-		return procStat{}, fmt.Errorf("/proc/PID/stat has only %d fields", len(f))
-	}
-	var n [20]uint64
-	for _, i := range []int{1, 3, 11, 12, 13, 14, 19} {
-		if n[i], err = strconv.ParseUint(f[i], 10, 64); err != nil {
-			return procStat{}, fmt.Errorf("field %d of /proc/PID/stat: %w", i+3, err)
-		}
-	}
-	return procStat{
-		state: f[0][0], ppid: int(n[1]), session: int(n[3]), startTicks: n[19],
-		user: float64(n[11]+n[13]) / ticksPerSecond, system: float64(n[12]+n[14]) / ticksPerSecond,
-	}, nil
 }
 
 // readMemory returns the total RSS and PSS (shared pages counted once) of the processes, in KiB.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/contrib/bench/load"
+	"backhand/contrib/internal/proc"
 )
 
 // lockstepConns is the number of requests in a round.
@@ -148,8 +149,8 @@ func waitForThreads(ctx context.Context, pid int, states string) error {
 		var found []byte
 		for _, file := range files {
 			text, _ := os.ReadFile(file)
-			if st, err := parseStat(text); err == nil {
-				found = append(found, st.state)
+			if st, err := proc.ParseStat(text); err == nil {
+				found = append(found, st.State)
 			}
 		}
 		switch {

@@ -7,15 +7,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 	"unsafe"
 )
-
-const ticksPerSecond = 100 // USER_HZ, the unit of /proc times on all Go architectures
 
 type cpuSet [16]uint64 // 1,024 cores
 
@@ -65,48 +61,6 @@ func pinProcess(list ...int) error {
 		}
 	}
 	return nil
-}
-
-// readBusySeconds returns the machine's busy CPU time since boot, summed over all cores. Steal time
-// counts as busy, because it is also interference.
-func readBusySeconds() (seconds float64, err error) {
-	text, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return 0, err
-	}
-	return parseBusy(string(text))
-}
-
-func parseBusy(stat string) (seconds float64, err error) {
-	line, _, _ := strings.Cut(stat, "\n")
-	f := strings.Fields(line)
-	if len(f) < 9 || f[0] != "cpu" {
-		return 0, fmt.Errorf("/proc/stat begins %q: want the sum of all cores", line)
-	}
-	for i, v := range f[1:9] {
-		n, err := strconv.ParseUint(v, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("/proc/stat: %w", err)
-		}
-		if i != 3 && i != 4 { // idle and iowait
-			seconds += float64(n) / ticksPerSecond
-		}
-	}
-	return seconds, nil
-}
-
-func describeMachine() string {
-	model := "unknown CPU"
-	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(text)) {
-			if k, v, _ := strings.Cut(line, ":"); strings.TrimSpace(k) == "model name" {
-				model = strings.TrimSpace(v)
-				break
-			}
-		}
-	}
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	return fmt.Sprintf("%d × %s, %s, Linux %s", runtime.NumCPU(), model, runtime.GOARCH, strings.TrimSpace(string(kernel)))
 }
 
 // raiseFileLimit raises the open file limit, which children inherit, and returns the new limit.

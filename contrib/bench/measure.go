@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/contrib/bench/load"
+	"backhand/contrib/internal/proc"
 )
 
 // sample is one measurement.
@@ -227,7 +228,7 @@ func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 		}
 		r.own += time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 	}
-	r.machine, err = readBusySeconds()
+	r.machine, err = proc.ReadBusySeconds()
 	return r, err
 }
 

@@ -7,41 +7,6 @@ import (
 	"testing"
 )
 
-func TestParseStat(t *testing.T) {
-	const text = "42 (a (b) c) S 7 40 39 0 -1 4194304 100 0 0 0 150 50 25 5 20 0 3 0 987654 1000 200\n"
-	got, err := parseStat([]byte(text))
-	want := procStat{state: 'S', ppid: 7, session: 39, user: 1.75, system: .55, startTicks: 987654}
-	if err != nil || got != want {
-		t.Errorf("got %+v, %v; want %+v", got, err, want)
-	}
-	for _, bad := range []string{"", "42 (x) S 7", strings.Replace(text, " 150 ", " x ", 1)} {
-		if _, err := parseStat([]byte(bad)); err == nil {
-			t.Errorf("%q: no error", bad)
-		}
-	}
-}
-
-func FuzzParseStat(f *testing.F) {
-	f.Add([]byte("42 (a (b) c) S 7 40 39 0 -1 4194304 100 0 0 0 150 50 25 5 20 0 3 0 987654 1000 200\n"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := parseStat(b); err == nil && (s.user < 0 || s.system < 0) {
-			t.Errorf("%q: got negative CPU time: %+v", b, s)
-		}
-	})
-}
-
-func TestParseBusy(t *testing.T) {
-	got, err := parseBusy("cpu  100 20 30 9999 8888 1 2 47 500 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n")
-	if err != nil || got != 2 {
-		t.Errorf("got %v, %v; want 2 (without idle, iowait and guest time, which is part of user)", got, err)
-	}
-	for _, bad := range []string{"", "cpu 1 2 3", "cpu0 1 2 3 4 5 6 7 8", "cpu a b c d e f g h"} {
-		if _, err := parseBusy(bad); err == nil {
-			t.Errorf("%q: no error", bad)
-		}
-	}
-}
-
 func TestParseCpuacct(t *testing.T) {
 	const mounts = "tmpfs /sys/fs/cgroup tmpfs rw 0 0\ncgroup /sys/fs/cgroup/cpu,cpuacct cgroup rw,cpu,cpuacct 0 0\n" +
 		"cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n"

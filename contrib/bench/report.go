@@ -9,12 +9,13 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/contrib/internal/proc"
 	"backhand/contrib/internal/stats"
 )
 
 // writeReport writes the results as Markdown tables.
 func (b *bench) writeReport(w io.Writer, args []string) {
-	fmt.Fprintf(w, "Machine: %s. backhand: %s. ", describeMachine(), b.commit)
+	fmt.Fprintf(w, "Machine: %s. backhand: %s. ", proc.DescribeMachine(), b.commit)
 	for _, name := range slices.Sorted(maps.Keys(b.versions)) {
 		fmt.Fprintf(w, "%s: %s. ", name, b.versions[name])
 	}
@@ -112,7 +113,7 @@ type jsonRatio struct {
 
 func (b *bench) saveJSON(path string) error {
 	s := jsonReport{
-		Machine: describeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),
+		Machine: proc.DescribeMachine(), Commit: b.commit, Versions: b.versions, CPU: b.cpuTimeSource(), Reps: b.opt.reps, Secs: b.opt.duration.Seconds(),
 		Notes: b.notes, Bad: b.failures, Samples: b.samples,
 	}
 	keys := []string{"memory", "calls"}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"backhand/contrib/internal/proc"
 )
 
 const (
@@ -173,12 +175,12 @@ func (s *server) kill() {
 func (s *server) liveProcesses(known map[processID]bool) (list []processID) {
 	pids, _ := s.account.pids()
 	for _, pid := range slices.Concat(pids, s.sessionLeaders) {
-		if st, err := readStat(pid); err == nil && (slices.Contains(pids, pid) || st.session == pid) {
-			known[processID{pid, st.startTicks}] = true
+		if st, err := proc.ReadStat(pid); err == nil && (slices.Contains(pids, pid) || st.Session == pid) {
+			known[processID{pid, st.StartTicks}] = true
 		}
 	}
 	for w := range known {
-		if st, err := readStat(w.pid); err == nil && st.startTicks == w.startTicks && st.state != 'Z' {
+		if st, err := proc.ReadStat(w.pid); err == nil && st.StartTicks == w.startTicks && st.State != 'Z' {
 			list = append(list, w)
 		}
 	}

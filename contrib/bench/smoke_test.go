@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/contrib/internal/proc"
 )
 
 // TestMain lets the test binary stand in for other programs when it is started with arguments. It
@@ -298,7 +300,7 @@ func TestServersAreStopped(t *testing.T) {
 	if !b.origin.stop() {
 		t.Error("the origin did not stop and had to be killed")
 	}
-	if _, err := readStat(leader); !errors.Is(err, os.ErrNotExist) {
+	if _, err := proc.ReadStat(leader); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("process %d still exists (%v)", leader, err)
 	}
 	b.origin = nil

@@ -6,11 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"backhand/contrib/internal/proc"
 )
 
 const stopTimeout = 8 * time.Second // from SIGTERM to SIGKILL
@@ -118,34 +119,11 @@ func (p *processSet) cpuTimes() map[string]float64 {
 		default:
 		}
 	}
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range stats {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue // the process has just exited
-		}
-		if group, secs, err := parseStat(string(text)); err == nil && role[group] != "" {
-			used[role[group]] += secs
+	all, _ := proc.ReadAllStats()
+	for _, s := range all {
+		if r := role[s.Group]; r != "" {
+			used[r] += s.User + s.System
 		}
 	}
 	return used
-}
-
-// parseStat returns the process group and CPU seconds from /proc/PID/stat. The command name may
-// contain any character, so parsing starts after the last ')'.
-func parseStat(text string) (group int, secs float64, err error) {
-	f := strings.Fields(text[strings.LastIndexByte(text, ')')+1:])
-	if len(f) < 15 {
-		return 0, 0, fmt.Errorf("%q has too few fields", text)
-	}
-	const ticks = 100 // USER_HZ on all Go architectures
-	for _, word := range f[11:15] {
-		v, err := strconv.ParseFloat(word, 64)
-		if err != nil {
-			return 0, 0, err
-		}
-		secs += v / ticks
-	}
-	group, err = strconv.Atoi(f[2])
-	return group, secs, err
 }

@@ -6,8 +6,9 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
+
+	"backhand/contrib/internal/proc"
 )
 
 // report holds all results of a run.
@@ -26,22 +27,9 @@ type report struct {
 
 func newReport(opt options, args []string, commit string) *report {
 	return &report{
-		opt: opt, Machine: describeMachine(), Command: strings.Join(append([]string{"go run -C contrib/testbed ."}, args...), " "),
+		opt: opt, Machine: proc.DescribeMachine(), Command: strings.Join(append([]string{"go run -C contrib/testbed ."}, args...), " "),
 		Commit: commit, Versions: rivalVersions(opt.activePolicies()),
 	}
-}
-
-func describeMachine() string {
-	model := "unknown processor"
-	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(text)) {
-			if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == "model name" {
-				model = strings.TrimSpace(value)
-			}
-		}
-	}
-	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	return fmt.Sprintf("%d × %s, Linux %s", runtime.NumCPU(), model, strings.TrimSpace(string(release)))
 }
 
 func rivalVersions(all []policy) (list []string) {

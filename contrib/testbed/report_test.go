@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"math"
 	"strings"
 	"testing"
 	"time"
@@ -167,16 +166,5 @@ func TestSample(t *testing.T) {
 		if !b.newSample(turn, r, nil).Void {
 			t.Errorf("%s: Void = false, want true", row.name)
 		}
-	}
-}
-
-func TestParseStat(t *testing.T) {
-	const text = "42 (a) name) S 1 77 77 0 -1 4194560 100 0 0 0 250 50 7 3 20 0 1 0 12345 1000 10 1 1 1 0"
-	group, secs, err := parseStat(text)
-	if err != nil || group != 77 || math.Abs(secs-3.1) > 1e-9 {
-		t.Errorf("group %d, %v s, %v; want 77 and 3.1", group, secs, err)
-	}
-	if _, _, err := parseStat("42 (x) S 1"); err == nil {
-		t.Error("parseStat accepted a truncated line")
 	}
 }
