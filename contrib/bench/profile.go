@@ -161,7 +161,7 @@ func (b *bench) profile(ctx context.Context, kind, rowKey, testKeys string, thre
 
 func toggleProfiles(srv *server) {
 	for _, c := range srv.children {
-		_ = c.cmd.Process.Signal(syscall.SIGWINCH) // if it has exited, its profile will be missing
+		_ = c.Cmd.Process.Signal(syscall.SIGWINCH) // if it has exited, its profile will be missing
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -36,13 +35,8 @@ type server struct {
 	tls            bool
 	outputPath     string // file for stdout and stderr
 	account        cpuAccount
-	children       []*child
+	children       []*proc.Process
 	sessionLeaders []int
-}
-
-type child struct {
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process exits
 }
 
 // startServer starts the commands in order and returns once /1k responds.
@@ -59,7 +53,7 @@ func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*ser
 	for _, c := range sub.commands {
 		if err := s.start(b.executable, cores, max(1, sub.threads), c); err != nil {
 			s.stop()
-			return nil, fmt.Errorf("%s: %w", name, err)
+			return nil, err
 		}
 	}
 	timeout := readyTimeout
@@ -74,24 +68,14 @@ func (b *bench) startServer(ctx context.Context, sub subject, cores []int) (*ser
 }
 
 func (s *server) start(self string, cores []int, threads int, c command) error {
-	out, err := os.OpenFile(s.outputPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	cmd := exec.Command(self, launchArgs(cores, s.account.cgroup(), c.argv...)...)
+	cmd.Env = append(os.Environ(), append([]string{fmt.Sprint("GOMAXPROCS=", threads)}, c.env...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	child, err := proc.Start(s.name, cmd, s.outputPath)
 	if err != nil {
 		return err
 	}
-	defer out.Close()
-	cmd := exec.Command(self, launchArgs(cores, s.account.cgroup(), c.argv...)...)
-	cmd.Env = append(os.Environ(), append([]string{fmt.Sprint("GOMAXPROCS=", threads)}, c.env...)...)
-	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	ch := &child{cmd: cmd, exited: make(chan struct{})}
-	go func() {
-		_ = cmd.Wait()
-		close(ch.exited)
-	}()
-	s.children = append(s.children, ch)
+	s.children = append(s.children, child)
 	s.sessionLeaders = append(s.sessionLeaders, cmd.Process.Pid)
 	return nil
 }
@@ -99,10 +83,8 @@ func (s *server) start(self string, cores []int, threads int, c command) error {
 // checkRunning returns an error if one of the server's commands has exited.
 func (s *server) checkRunning() error {
 	for _, c := range s.children {
-		select {
-		case <-c.exited:
-			return fmt.Errorf("%s exited: %v: %s", s.name, c.cmd.ProcessState, s.outputTail())
-		default:
+		if err := c.CheckRunning(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -128,10 +110,8 @@ func (s *server) waitReady(ctx context.Context, timeout time.Duration) error {
 	return fmt.Errorf("%s did not serve /1k at %v within %v: %w: %s", s.name, s.addr, timeout, lastErr, s.outputTail())
 }
 
-func (s *server) outputTail() string {
-	text, _ := os.ReadFile(s.outputPath)
-	return strings.TrimSpace(string(text[max(0, len(text)-1500):]))
-}
+// outputTail returns the end of the output file, which all of the server's commands share.
+func (s *server) outputTail() string { return s.children[0].OutputTail() }
 
 // processID identifies a process even if its PID is reused.
 type processID struct {
@@ -158,7 +138,7 @@ func (s *server) stop() (graceful bool) {
 		_ = syscall.Kill(w.pid, syscall.SIGKILL)
 	}
 	for _, c := range s.children {
-		<-c.exited
+		<-c.Exited
 	}
 	return graceful
 }
@@ -166,7 +146,7 @@ func (s *server) stop() (graceful bool) {
 // kill ends the server without a graceful shutdown.
 func (s *server) kill() {
 	for _, c := range s.children {
-		_ = c.cmd.Process.Kill()
+		_ = c.Cmd.Process.Kill()
 	}
 	s.stop()
 }

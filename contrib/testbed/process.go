@@ -2,11 +2,9 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,11 +16,8 @@ const stopTimeout = 8 * time.Second // from SIGTERM to SIGKILL
 
 // process is a program started for a measurement, in its own process group.
 type process struct {
-	name       string
-	role       string // category for CPU accounting and shutdown order
-	cmd        *exec.Cmd
-	outputPath string // file for stdout and stderr
-	exited     chan struct{}
+	*proc.Process
+	role string // category for CPU accounting and shutdown order
 }
 
 // processSet holds the processes of one measurement.
@@ -32,25 +27,15 @@ type processSet struct {
 }
 
 func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
-	x := &process{name: name, role: role, cmd: cmd, outputPath: filepath.Join(p.dir, name+".out"), exited: make(chan struct{})}
-	out, err := os.Create(x.outputPath)
+	// Setpgid, because Apache signals its whole group; Pdeathsig, so that no child is orphaned.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	output := filepath.Join(p.dir, name+".out")
+	_ = os.Remove(output) // from an earlier measurement, if any
+	started, err := proc.Start(name, cmd, output)
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close()
-	cmd.Stderr = out
-	if cmd.Stdout == nil {
-		cmd.Stdout = out
-	}
-	// Setpgid, because Apache signals its whole group; Pdeathsig, so that no child is orphaned.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
-	}
-	go func() {
-		_ = cmd.Wait()
-		close(x.exited)
-	}()
+	x := &process{started, role}
 	p.all = append(p.all, x)
 	return x, nil
 }
@@ -59,20 +44,11 @@ func (p *processSet) start(name, role string, cmd *exec.Cmd) (*process, error) {
 func (p *processSet) checkRunning(except *process) error {
 	var errs []error
 	for _, x := range p.all {
-		select {
-		case <-x.exited:
-			if x != except {
-				errs = append(errs, fmt.Errorf("%s exited (%v): %s", x.name, x.cmd.ProcessState, x.outputTail()))
-			}
-		default:
+		if x != except {
+			errs = append(errs, x.CheckRunning())
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func (x *process) outputTail() string {
-	text, _ := os.ReadFile(x.outputPath)
-	return strings.TrimSpace(string(text[max(0, len(text)-1000):]))
 }
 
 // stop stops all processes, from the client to the origins, so that no upstream vanishes in use.
@@ -90,15 +66,15 @@ func (p *processSet) stop() {
 }
 
 func (x *process) stop() {
-	_ = x.cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
+	_ = x.Cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
 	t := time.NewTimer(stopTimeout)
 	defer t.Stop()
 	select {
-	case <-x.exited:
+	case <-x.Exited:
 	case <-t.C:
 	}
-	_ = syscall.Kill(-x.cmd.Process.Pid, syscall.SIGKILL) // the rest of its process group
-	<-x.exited
+	_ = syscall.Kill(-x.Cmd.Process.Pid, syscall.SIGKILL) // the rest of its process group
+	<-x.Exited
 }
 
 const (
@@ -112,10 +88,10 @@ const (
 func (p *processSet) cpuTimes() map[string]float64 {
 	role, used := map[int]string{}, map[string]float64{}
 	for _, x := range p.all {
-		role[x.cmd.Process.Pid] = x.role
+		role[x.Cmd.Process.Pid] = x.role
 		select {
-		case <-x.exited:
-			used[x.role] += (x.cmd.ProcessState.UserTime() + x.cmd.ProcessState.SystemTime()).Seconds()
+		case <-x.Exited:
+			used[x.role] += (x.Cmd.ProcessState.UserTime() + x.Cmd.ProcessState.SystemTime()).Seconds()
 		default:
 		}
 	}

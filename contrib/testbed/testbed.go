@@ -119,8 +119,8 @@ func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string
 	if err := b.waitForExit(ctx, p, x); err != nil {
 		return err
 	}
-	if !x.cmd.ProcessState.Success() {
-		return fmt.Errorf("%s", x.outputTail())
+	if !x.Cmd.ProcessState.Success() {
+		return fmt.Errorf("%s", x.OutputTail())
 	}
 	if _, err := out.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -134,7 +134,7 @@ func (b *testbed) waitForExit(ctx context.Context, p *processSet, x *process) er
 	defer tick.Stop()
 	for {
 		select {
-		case <-x.exited:
+		case <-x.Exited:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
