@@ -14,6 +14,7 @@ import (
 	"backhand/contrib/internal/proc"
 	"backhand/contrib/internal/repo"
 	"backhand/contrib/internal/stats"
+	"backhand/contrib/internal/wait"
 )
 
 type options struct {
@@ -176,7 +177,7 @@ func (b *bench) warnIfBusy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !sleepOrStop(window, ctx.Done()) {
+	if wait.Sleep(ctx, window) != nil {
 		return ctx.Err()
 	}
 	after, err := proc.ReadBusySeconds()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/contrib/bench/load"
+	"backhand/contrib/internal/wait"
 )
 
 // copyWithCPUClock copies a Go binary for amd64, and replaces its monotonic clock with the CPU time
@@ -59,7 +60,7 @@ func (b *bench) startWithRunningClock(ctx context.Context, sub subject) (*server
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for sleepOrStop(100*time.Millisecond, ctx.Done()) { // the wait begins when the port is open
+		for wait.Sleep(ctx, 100*time.Millisecond) == nil { // the wait begins when the port is open
 			if c, err := net.Dial("tcp", sub.addr.String()); err == nil {
 				c.Close()
 				break

@@ -16,6 +16,7 @@ import (
 
 	"backhand/contrib/bench/load"
 	"backhand/contrib/internal/proc"
+	"backhand/contrib/internal/wait"
 )
 
 // lockstepConns is the number of requests in a round.
@@ -158,7 +159,7 @@ func waitForThreads(ctx context.Context, pid int, states string) error {
 			return fmt.Errorf("process %d exited", pid)
 		case strings.Trim(string(found), rest[:1]) == "":
 			rest = rest[1:]
-		case sleepOrStop(2*time.Millisecond, ctx.Done()):
+		case wait.Sleep(ctx, 2*time.Millisecond) == nil:
 			rest = states
 		default:
 			return fmt.Errorf("the threads of process %d are in the states %s: %w", pid, found, ctx.Err())

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
-	"time"
 	"unsafe"
 )
 
@@ -110,16 +109,4 @@ func makeLogDir(tmp string) (dir, location string, err error) {
 	}
 	dir = filepath.Join(tmp, "logs")
 	return dir, "a file in " + tmp, errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777|os.ModeSticky))
-}
-
-// sleepOrStop sleeps for d, and reports false if stop is closed first.
-func sleepOrStop(d time.Duration, stop <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-stop:
-		return false
-	}
 }

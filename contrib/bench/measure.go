@@ -14,6 +14,7 @@ import (
 
 	"backhand/contrib/bench/load"
 	"backhand/contrib/internal/proc"
+	"backhand/contrib/internal/wait"
 )
 
 // sample is one measurement.
@@ -233,7 +234,7 @@ func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {
 }
 
 func (b *bench) measureIdleMemory(ctx context.Context, srv *server, t test, s *sample) error {
-	if !sleepOrStop(700*time.Millisecond, ctx.Done()) {
+	if wait.Sleep(ctx, 700*time.Millisecond) != nil {
 		return ctx.Err()
 	}
 	pids, err := srv.account.pids()

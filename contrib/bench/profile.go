@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"backhand/contrib/internal/repo"
+	"backhand/contrib/internal/wait"
 )
 
 const (
@@ -171,7 +172,7 @@ func waitForFiles(ctx context.Context, files []string) error {
 	for len(files) > 0 {
 		if _, err := os.Stat(files[0]); err == nil {
 			files = files[1:]
-		} else if !sleepOrStop(20*time.Millisecond, ctx.Done()) {
+		} else if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return fmt.Errorf("an agent wrote no profile: %w", err)
 		}
 	}

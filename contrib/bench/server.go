@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/contrib/internal/proc"
+	"backhand/contrib/internal/wait"
 )
 
 const (
@@ -103,7 +104,7 @@ func (s *server) waitReady(ctx context.Context, timeout time.Duration) error {
 		if lastErr == nil {
 			lastErr = fmt.Errorf("status %d", a.status)
 		}
-		if !sleepOrStop(20*time.Millisecond, ctx.Done()) {
+		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return ctx.Err()
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"backhand/contrib/internal/wait"
 )
 
 // acquireMachineLock waits until no other measurement or integration test is running; backhand's
@@ -32,9 +34,7 @@ func acquireMachineLock(ctx context.Context, progress io.Writer) (io.Closer, err
 		if errors.Is(err, syscall.EWOULDBLOCK) && !waits {
 			fmt.Fprintln(progress, "another measurement or integration test is running: waiting for", path)
 		}
-		select {
-		case <-time.After(lockRetryInterval):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, lockRetryInterval) != nil {
 			err = ctx.Err()
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) {

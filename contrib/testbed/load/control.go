@@ -10,12 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"backhand/contrib/internal/wait"
 	"backhand/contrib/testbed/trace"
 )
 
 func (r *runner) playEvents(ctx context.Context, events []trace.Event) error {
 	for _, e := range events {
-		if err := sleep(ctx, time.Until(r.startTime.Add(e.At))); err != nil {
+		if err := wait.Sleep(ctx, time.Until(r.startTime.Add(e.At))); err != nil {
 			return err
 		}
 		if err := r.applyEvent(ctx, e); err != nil {
@@ -60,17 +61,6 @@ func (r *runner) fetch(ctx context.Context, method, addr, target string) (string
 	return string(body), err
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // waitReady waits until every front forwards requests and, if it is an agent, sees all members.
 func (r *runner) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
@@ -81,7 +71,7 @@ func (r *runner) waitReady(ctx context.Context) error {
 			if err == nil {
 				break
 			}
-			if sleep(ctx, 50*time.Millisecond) != nil {
+			if wait.Sleep(ctx, 50*time.Millisecond) != nil {
 				return fmt.Errorf("not ready within %v: %w", readyTimeout, err)
 			}
 		}
@@ -95,7 +85,7 @@ func (r *runner) waitReady(ctx context.Context) error {
 			if err == nil && int(up) >= r.spec.ExpectedMembers {
 				break
 			}
-			if sleep(ctx, 200*time.Millisecond) != nil {
+			if wait.Sleep(ctx, 200*time.Millisecond) != nil {
 				return fmt.Errorf("within %v %s saw %v members of %d (%v)", readyTimeout, addr, up, r.spec.ExpectedMembers, err)
 			}
 		}

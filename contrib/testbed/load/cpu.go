@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"backhand/contrib/internal/proc"
+	"backhand/contrib/internal/wait"
 )
 
 // monitorCPU records CPU use and the fronts' refusals during the measured period.
 func (r *runner) monitorCPU(ctx context.Context) error {
-	if err := sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup))); err != nil {
+	if err := wait.Sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup))); err != nil {
 		return err
 	}
 	refused, err := r.countRefusals(ctx)
@@ -22,7 +23,7 @@ func (r *runner) monitorCPU(ctx context.Context) error {
 	}
 	last := first
 	for left := r.spec.Duration; left > 0; left -= time.Second {
-		if err := sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup+r.spec.Duration-left+min(left, time.Second)))); err != nil {
+		if err := wait.Sleep(ctx, time.Until(r.startTime.Add(r.spec.Warmup+r.spec.Duration-left+min(left, time.Second)))); err != nil {
 			return err
 		}
 		now, err := proc.ReadCPU()

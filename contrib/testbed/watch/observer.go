@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"backhand/contrib/internal/wait"
 	"backhand/contrib/testbed/load"
 )
 
@@ -202,9 +203,7 @@ func (e *observer) waitReady(ctx context.Context) error {
 				return nil
 			}
 		}
-		select {
-		case <-time.After(readyPollInterval):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, readyPollInterval) != nil {
 			return fmt.Errorf("%s is not ready: it sees %d serving nodes, want %d (%v)", e.addr, serve, e.nodes, err)
 		}
 	}
