@@ -3,47 +3,47 @@ module backhand
 go 1.26.0
 
 require (
-	github.com/BurntSushi/toml v1.6.0 // the file; its positions make the line numbers of mistakes
-	github.com/chromedp/cdproto v0.0.0-20260321001828-e3e3800016bc // tests: the map dark, and without script
-	github.com/chromedp/chromedp v0.15.1 // tests: the map in real Chromium
-	github.com/coder/websocket v1.8.15 // tests: WebSocket through the proxy, one of two libraries
-	github.com/coreos/go-systemd/v22 v22.7.0 // sockets that systemd opened, and telling it that we are ready
-	github.com/expr-lang/expr v1.17.8 // byExpr: a user's own expressions, checked when they are read
-	github.com/google/go-cmp v0.7.0 // tests: structs that differ, shown as a diff
-	github.com/google/renameio/v2 v2.0.2 // state files are replaced whole or not at all
-	github.com/gorilla/websocket v1.5.3 // tests: WebSocket through the proxy, the other
-	github.com/hashicorp/go-msgpack/v2 v2.1.5 // as memberlist encodes: a guard looks at headers before the library does
-	github.com/hashicorp/go-sockaddr v1.0.7 // templates for node.address and gossip.accept
-	github.com/hashicorp/memberlist v0.7.0 // who is there, where no multicast reaches: membership and failure detection of gossip/memberlist
-	github.com/klauspost/compress v1.20.1 // gzip and zstd for responses
-	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: Let's Encrypt's own authority for them
+	github.com/BurntSushi/toml v1.6.0 // parses the configuration file, with line numbers for errors
+	github.com/chromedp/cdproto v0.0.0-20260321001828-e3e3800016bc // tests: the status page in dark mode and without JavaScript
+	github.com/chromedp/chromedp v0.15.1 // tests: the status page in Chromium
+	github.com/coder/websocket v1.8.15 // tests: WebSockets through the proxy
+	github.com/coreos/go-systemd/v22 v22.7.0 // socket activation and readiness notification
+	github.com/expr-lang/expr v1.17.8 // compiles and evaluates the expressions of byExpr and when
+	github.com/google/go-cmp v0.7.0 // tests: readable diffs of structs
+	github.com/google/renameio/v2 v2.0.2 // replaces state files atomically
+	github.com/gorilla/websocket v1.5.3 // tests: a second WebSocket implementation
+	github.com/hashicorp/go-msgpack/v2 v2.1.5 // validates the headers of memberlist messages before memberlist decodes them
+	github.com/hashicorp/go-sockaddr v1.0.7 // address templates in node.address and gossip.accept
+	github.com/hashicorp/memberlist v0.7.0 // membership and failure detection on networks without multicast
+	github.com/klauspost/compress v1.20.1 // gzip and zstd compression of responses
+	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: an ACME certificate authority
 	github.com/libdns/cloudflare v0.2.2 // DNS-01 challenges through Cloudflare's API
-	github.com/libdns/libdns v1.1.0 // the record types of that library
-	github.com/mdlayher/packet v1.2.0 // shared addresses: sockets for ARP and neighbour discovery
-	github.com/mholt/acmez/v3 v3.1.7 // the protocol by which certificates are ordered, with advice on renewals
+	github.com/libdns/libdns v1.1.0 // DNS record types for libdns/cloudflare
+	github.com/mdlayher/packet v1.2.0 // sends ARP and neighbour discovery packets for shared addresses
+	github.com/mholt/acmez/v3 v3.1.7 // ACME client, with renewal information (ARI)
 	github.com/miekg/dns v1.1.73 // reads resolv.conf; lookups and RFC 2136 updates for DNS-01 challenges
-	github.com/pires/go-proxyproto v0.15.0 // headers of the PROXY protocol
-	github.com/prometheus/client_golang v1.25.0 // metrics; only package status imports it
-	github.com/prometheus/client_model v0.6.3 // status: metrics without those of each member
-	github.com/prometheus/procfs v0.23.0 // load, CPU, memory and pressure of the host
+	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol headers
+	github.com/prometheus/client_golang v1.25.0 // Prometheus metrics; imported only under status
+	github.com/prometheus/client_model v0.6.3 // filters out the per-member metrics
+	github.com/prometheus/procfs v0.23.0 // reads the host's load, CPU, memory and pressure from /proc
 	github.com/quic-go/qpack v0.6.0 // HTTP/3: header compression
 	github.com/quic-go/quic-go v0.66.0 // HTTP/3: the QUIC transport; tests: its HTTP/3 client
-	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup shows; tests: the commands, as scripts (testscript)
-	github.com/tg123/go-htpasswd v1.2.5 // the hashes that htpasswd writes, for users
-	github.com/urfave/cli/v2 v2.27.7 // the command line
-	github.com/vishvananda/netlink v1.3.1 // shared addresses: adding and removing them
+	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup prints; tests: command scripts (testscript)
+	github.com/tg123/go-htpasswd v1.2.5 // verifies htpasswd password hashes for basic authentication
+	github.com/urfave/cli/v2 v2.27.7 // parses the command line
+	github.com/vishvananda/netlink v1.3.1 // adds and removes shared addresses
 	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // string similarity, to suggest a mistyped command, flag, setting, node or farm
 	go.opentelemetry.io/otel v1.48.0 // tracing: attributes and status codes of spans
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0 // tracing: OTLP/HTTP export, with the OTEL_EXPORTER_OTLP variables
 	go.opentelemetry.io/otel/sdk v1.48.0 // tracing: builds the spans of sampled requests; only agent/internal/tracing imports it
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: span contexts and tracestate
-	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // binary search in the networks of allow and deny
+	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // IP address sets for allow and deny rules
 	golang.org/x/crypto v0.59.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
-	golang.org/x/net v0.63.0 // ipv4: groups, interfaces and TTL of multicast; publicsuffix: registered domains
-	golang.org/x/sys v0.50.0 // socket options, namespaces in tests, the width of a terminal
+	golang.org/x/net v0.63.0 // multicast socket options, HPACK tables and the public suffix list
+	golang.org/x/sys v0.50.0 // socket options and terminal size; tests: namespaces
 	golang.org/x/text v0.44.0 // the width of East Asian characters in terminal tables
-	google.golang.org/grpc v1.85.0 // tests: calls of gRPC through the proxy
-	pgregory.net/rapid v1.3.0 // tests: laws that hold for any input
+	google.golang.org/grpc v1.85.0 // tests: gRPC calls through the proxy
+	pgregory.net/rapid v1.3.0 // tests: property-based testing
 )
 
 require (

@@ -1,5 +1,5 @@
-// The benchmarks, bench and testbed, and their shared code. They run backhand as a binary and import
-// none of its packages.
+// The benchmarks, bench and testbed, and their shared code. They run backhand as a binary and
+// import none of its packages.
 module backhand/contrib
 
 go 1.26.0

@@ -1,3 +1,4 @@
+// The OpenTelemetry Collector's OTLP receiver, to which the tracing tests export spans.
 module backhand/contrib/collector
 
 go 1.26.0

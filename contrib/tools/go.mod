@@ -1,4 +1,5 @@
-// The tools that .ci/run uses, apart from the program's own dependencies. Run them from the root of the repository:
+// Development tools. They have their own module, so that their dependencies stay out of the
+// agent's. Run them from the root of the repository:
 //
 //	go tool -modfile=contrib/tools/go.mod staticcheck ./...
 module backhand/contrib/tools
@@ -6,15 +7,15 @@ module backhand/contrib/tools
 go 1.26.0
 
 tool (
-	github.com/summerwind/h2spec/cmd/h2spec // a test runs it against our HTTP/2
-	golang.org/x/perf/cmd/benchstat // for every claim about speed
-	honnef.co/go/tools/cmd/staticcheck
-	mvdan.cc/gofumpt
+	github.com/summerwind/h2spec/cmd/h2spec // HTTP/2 conformance tests
+	golang.org/x/perf/cmd/benchstat // compares benchmark results
+	honnef.co/go/tools/cmd/staticcheck // linter
+	mvdan.cc/gofumpt // formatter
 )
 
 require (
-	golang.org/x/exp v0.0.0-20261121134650-e1094eeca1b5
-	golang.org/x/tools v0.53.0
+	golang.org/x/exp v0.0.0-20261121134650-e1094eeca1b5 // apicheck: the compatibility rules of apidiff
+	golang.org/x/tools v0.53.0 // apicheck: loads packages
 )
 
 require (
