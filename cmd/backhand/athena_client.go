@@ -134,60 +134,60 @@ func newAthenaClient(baseURL, token string, timeout time.Duration) *athenaClient
 }
 
 // get requests JSON from an endpoint. It returns an error if the API rejects the request.
-func (e *athenaClient) get(ctx context.Context, endpoint string) (athena.Reply, error) {
-	return e.do(ctx, endpoint, nil)
+func (c *athenaClient) get(ctx context.Context, endpoint string) (athena.Reply, error) {
+	return c.do(ctx, endpoint, nil)
 }
 
 // post is like get, but sends arguments as a JSON body.
-func (e *athenaClient) post(ctx context.Context, endpoint string, arguments any) (athena.Reply, error) {
+func (c *athenaClient) post(ctx context.Context, endpoint string, arguments any) (athena.Reply, error) {
 	body, err := json.Marshal(arguments)
 	if err != nil {
 		return athena.Reply{}, err
 	}
-	return e.do(ctx, endpoint, body)
+	return c.do(ctx, endpoint, body)
 }
 
-func (e *athenaClient) do(ctx context.Context, endpoint string, body []byte) (athena.Reply, error) {
-	if e.target.URL == nil {
-		return athena.Reply{}, fmt.Errorf("%q is no URL: correct athena.path, or name the engine with --engine", e.baseURL)
+func (c *athenaClient) do(ctx context.Context, endpoint string, body []byte) (athena.Reply, error) {
+	if c.target.URL == nil {
+		return athena.Reply{}, fmt.Errorf("%q is no URL: correct athena.path, or name the engine with --engine", c.baseURL)
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	r, err := e.target.Ask(ctx, endpoint, body, maxAthenaResponseBytes)
+	r, err := c.target.Ask(ctx, endpoint, body, maxAthenaResponseBytes)
 	switch {
 	case err != nil:
-		return r, e.describeError(err)
+		return r, c.describeError(err)
 	case r.Refusal != "" && r.Status == http.StatusUnauthorized:
-		return r, fmt.Errorf("the engine at %s: %s (--token-file names the file with it)", e.baseURL, sanitizeRemoteText(r.Refusal))
+		return r, fmt.Errorf("the engine at %s: %s (--token-file names the file with it)", c.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Refusal != "":
-		return r, fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(r.Refusal))
+		return r, fmt.Errorf("the engine at %s: %s", c.baseURL, sanitizeRemoteText(r.Refusal))
 	case r.Status == http.StatusOK && (r.JSON || len(r.Body) == 0):
 		return r, nil
 	case r.Status == http.StatusServiceUnavailable && r.JSON: // valid reply: no eligible member
 		return r, nil
 	}
-	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", e.baseURL, r.Status, http.StatusText(r.Status))
+	return r, fmt.Errorf("what answers at %s is no engine: %d %s; --engine names another URL", c.baseURL, r.Status, http.StatusText(r.Status))
 }
 
 // describeError turns a transport error into a message that suggests a fix.
-func (e *athenaClient) describeError(err error) error {
+func (c *athenaClient) describeError(err error) error {
 	var netErr net.Error
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &netErr) && netErr.Timeout():
-		return fmt.Errorf("the engine at %s did not answer within %v: is a firewall in between? (--timeout waits longer)", e.baseURL, e.timeout)
+		return fmt.Errorf("the engine at %s did not answer within %v: is a firewall in between? (--timeout waits longer)", c.baseURL, c.timeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("no engine answers at %s: does an agent run there, with that address in [athena]? (--engine names another URL)",
-			e.baseURL)
+			c.baseURL)
 	}
 	// The error may quote names from an untrusted certificate.
-	return fmt.Errorf("the engine at %s: %s", e.baseURL, sanitizeRemoteText(err.Error()))
+	return fmt.Errorf("the engine at %s: %s", c.baseURL, sanitizeRemoteText(err.Error()))
 }
 
-func (e *athenaClient) decodeReply(r athena.Reply, into any) error {
+func (c *athenaClient) decodeReply(r athena.Reply, into any) error {
 	if err := json.Unmarshal(r.Body, into); err != nil {
-		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", e.baseURL,
+		return fmt.Errorf("the engine at %s answers with other JSON than this program reads; is it of another version? %s", c.baseURL,
 			sanitizeRemoteText(err.Error()))
 	}
 	return nil

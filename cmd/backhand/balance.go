@@ -133,13 +133,13 @@ func parseBalanceRequest(c *cli.Context) (balanceRequest, error) {
 }
 
 // balance asks the API to choose members. It sanitizes the results for terminal output.
-func (e *athenaClient) balance(ctx context.Context, w balanceRequest) (results []balanceResult, err error) {
-	r, err := e.post(ctx, "balance", w)
+func (c *athenaClient) balance(ctx context.Context, w balanceRequest) (results []balanceResult, err error) {
+	r, err := c.post(ctx, "balance", w)
 	if err == nil {
-		err = e.decodeReply(r, &results)
+		err = c.decodeReply(r, &results)
 	}
 	if err == nil && len(results) != len(w.Farms) {
-		err = fmt.Errorf("the engine at %s returned %d farms, want %d", e.baseURL, len(results), len(w.Farms))
+		err = fmt.Errorf("the engine at %s returned %d farms, want %d", c.baseURL, len(results), len(w.Farms))
 	}
 	if err != nil {
 		return nil, err

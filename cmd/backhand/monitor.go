@@ -124,13 +124,13 @@ type memberState struct {
 }
 
 // fetchState gets all farms and members in one request, so that they are consistent.
-func (e *athenaClient) fetchState(ctx context.Context) (s athenaState, err error) {
-	r, err := e.get(ctx, "status/debug")
+func (c *athenaClient) fetchState(ctx context.Context) (s athenaState, err error) {
+	r, err := c.get(ctx, "status/debug")
 	if err == nil {
-		err = e.decodeReply(r, &s)
+		err = c.decodeReply(r, &s)
 	}
 	if err == nil && s.Farms == nil {
-		err = fmt.Errorf("the engine at %s tells of no farms; is it of another version?", e.baseURL)
+		err = fmt.Errorf("the engine at %s tells of no farms; is it of another version?", c.baseURL)
 	}
 	return s, err
 }

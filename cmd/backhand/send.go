@@ -134,8 +134,8 @@ func newStatsSender(c *cli.Context) (*statsSender, error) {
 }
 
 // pushStats sends the statistics of the named physical (static server).
-func (e *athenaClient) pushStats(ctx context.Context, name string, stats map[string]float64) error {
-	_, err := e.post(ctx, "update/phys", struct {
+func (c *athenaClient) pushStats(ctx context.Context, name string, stats map[string]float64) error {
+	_, err := c.post(ctx, "update/phys", struct {
 		Name  string             `json:"h"`
 		Stats map[string]float64 `json:"stats"`
 	}{name, stats})

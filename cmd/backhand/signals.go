@@ -77,17 +77,17 @@ func catchSignals() agentSignals {
 	return agentSignals{catch(syscall.SIGHUP), catch(syscall.SIGUSR1), catch(syscall.SIGPIPE)}
 }
 
-func (c agentSignals) stop() {
-	signal.Stop(c.reload)
-	signal.Stop(c.reopenLogs)
-	signal.Stop(c.brokenPipe)
+func (s agentSignals) stop() {
+	signal.Stop(s.reload)
+	signal.Stop(s.reopenLogs)
+	signal.Stop(s.brokenPipe)
 }
 
 // handle reloads a on SIGHUP and reopens its logs on SIGUSR1, until stop is called.
-func (c agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
+func (s agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for range c.reload {
+		for range s.reload {
 			err := a.Reload()
 			for errors.Is(err, agent.ErrStarting) {
 				time.Sleep(10 * time.Millisecond)
@@ -99,14 +99,14 @@ func (c agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 		}
 	})
 	wg.Go(func() {
-		for range c.reopenLogs {
+		for range s.reopenLogs {
 			a.ReopenLogs()
 		}
 	})
 	return func() {
-		c.stop()
-		close(c.reload)
-		close(c.reopenLogs)
+		s.stop()
+		close(s.reload)
+		close(s.reopenLogs)
 		wg.Wait()
 	}
 }

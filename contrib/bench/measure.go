@@ -208,8 +208,8 @@ type cpuSnapshot struct {
 }
 
 // otherSeconds returns the CPU time used by unrelated processes.
-func (r cpuSnapshot) otherSeconds() float64 {
-	return r.machine - r.own - r.proxy.total - r.origin.total
+func (s cpuSnapshot) otherSeconds() float64 {
+	return s.machine - s.own - s.proxy.total - s.origin.total
 }
 
 func (b *bench) snapshotCPU(srv *server) (r cpuSnapshot, err error) {

@@ -26,20 +26,20 @@ func openSyslog(dir string) (*syslog, error) {
 	return l, nil
 }
 
-func (l *syslog) drain() {
+func (s *syslog) drain() {
 	b := make([]byte, 64<<10)
 	for {
-		_, err := l.conn.Read(b)
+		_, err := s.conn.Read(b)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err == nil {
-			l.lines.Add(1)
+			s.lines.Add(1)
 		}
 	}
 }
 
-func (l *syslog) close() {
-	l.conn.Close()
-	l.wg.Wait()
+func (s *syslog) close() {
+	s.conn.Close()
+	s.wg.Wait()
 }

@@ -32,10 +32,10 @@ type lossyCluster struct {
 // measurePacketLoss runs two clusters at once: a small one with low loss, which should have no
 // false alarms, and a large one with high loss, which has enough to compare with the expected
 // count.
-func (b *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err error) {
+func (tb *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err error) {
 	all := []*lossyCluster{{nodes: 4, lossPercent: 10}, {nodes: 16, lossPercent: 30}}
 	for _, l := range all {
-		if l.testbed, err = b.newLossTestbed(l.nodes); err != nil {
+		if l.testbed, err = tb.newLossTestbed(l.nodes); err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, l.net.close()) }()
@@ -51,8 +51,8 @@ func (b *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err er
 				cancel(fmt.Errorf("loss, %d nodes: %w", l.nodes, err))
 				return
 			}
-			rows[i] = newLossRow(l.nodes, l.lossPercent, b.opt.lossDuration, r)
-			fmt.Fprintln(b.progress, rows[i].summary())
+			rows[i] = newLossRow(l.nodes, l.lossPercent, tb.opt.lossDuration, r)
+			fmt.Fprintln(tb.progress, rows[i].summary())
 		})
 	}
 	wait.Wait()
@@ -60,11 +60,11 @@ func (b *testbed) measurePacketLoss(ctx context.Context) (rows []lossRow, err er
 	return done, context.Cause(ctx)
 }
 
-// newLossTestbed returns a copy of b with its own network and directory.
-func (b *testbed) newLossTestbed(nodes int) (*testbed, error) {
-	one := *b
+// newLossTestbed returns a copy of tb with its own network and directory.
+func (tb *testbed) newLossTestbed(nodes int) (*testbed, error) {
+	one := *tb
 	one.opt.members = nodes
-	one.dir = filepath.Join(b.dir, fmt.Sprintf("loss-%d", nodes))
+	one.dir = filepath.Join(tb.dir, fmt.Sprintf("loss-%d", nodes))
 	if err := os.Mkdir(one.dir, 0o755); err != nil {
 		return nil, err
 	}

@@ -159,8 +159,8 @@ type measurement struct {
 }
 
 // name identifies the measurement in directory names and messages.
-func (t measurement) name() string {
-	return fmt.Sprintf("%d-%s-f%d-%v-%s", t.Rep+1, t.Scenario, t.Fronts, t.Gossip, t.policy.key)
+func (m measurement) name() string {
+	return fmt.Sprintf("%d-%s-f%d-%v-%s", m.Rep+1, m.Scenario, m.Fronts, m.Gossip, m.policy.key)
 }
 
 // planMeasurements returns all measurements in order. Each repetition has its own traces, shared by

@@ -65,16 +65,16 @@ func (p *processSet) stop() {
 	p.all = nil
 }
 
-func (x *process) stop() {
-	_ = x.Cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
+func (p *process) stop() {
+	_ = p.Cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
 	t := time.NewTimer(stopTimeout)
 	defer t.Stop()
 	select {
-	case <-x.Exited:
+	case <-p.Exited:
 	case <-t.C:
 	}
-	_ = syscall.Kill(-x.Cmd.Process.Pid, syscall.SIGKILL) // the rest of its process group
-	<-x.Exited
+	_ = syscall.Kill(-p.Cmd.Process.Pid, syscall.SIGKILL) // the rest of its process group
+	<-p.Exited
 }
 
 const (

@@ -44,7 +44,7 @@ type sample struct {
 // maxSendDelayMillis limits the p99 send delay. Above it, the machine stalled and a sample is void.
 const maxSendDelayMillis = 3
 
-func (b *testbed) newSample(t measurement, r load.Result, used map[string]float64) sample {
+func (tb *testbed) newSample(t measurement, r load.Result, used map[string]float64) sample {
 	s := sample{
 		Scenario: t.Scenario, Policy: t.policy.key, Fronts: t.Fronts, Gossip: t.Gossip.Seconds(), Rep: t.Rep,
 		Requests: len(r.Records), FirstError: r.FirstError, CPU: r.CPU, CPUPeak: r.CPUPeak, CPUSeconds: used, SendDelayP99: ms(r.SendDelayP99),
@@ -75,7 +75,7 @@ func (b *testbed) newSample(t measurement, r load.Result, used map[string]float6
 	s.Failed, s.Refusals = float64(failed)/n, r.Refusals/n
 	s.Mean, s.P50, s.P99, s.P999 = mean(latencies), stats.Quantile(latencies, .5), stats.Quantile(latencies, .99), stats.Quantile(latencies, .999)
 	s.WorkMean, s.WorkP50 = mean(works), stats.Quantile(works, .5)
-	s.Void = s.CPU > b.opt.maxCPUShare || s.SendDelayP99 > maxSendDelayMillis
+	s.Void = s.CPU > tb.opt.maxCPUShare || s.SendDelayP99 > maxSendDelayMillis
 	s.P99Before, s.P99After = stats.Quantile(before, .99), stats.Quantile(later, .99)
 	return s
 }

@@ -18,20 +18,20 @@ import (
 // runSimulator replays the measured traces in the simulator with the same policies, using its
 // omniscient balancer for the ideal. Requests and slowdown times come from the trace, but the
 // slowed members are drawn again, so each trace is played several times.
-func (b *testbed) runSimulator(ctx context.Context, measurements []measurement) (samples, error) {
+func (tb *testbed) runSimulator(ctx context.Context, measurements []measurement) (samples, error) {
 	var all samples
 	for _, group := range groupByTrace(measurements) {
 		g := group[0]
 		if g.Scenario != keyMain && g.Scenario != keyGossip {
 			continue
 		}
-		fmt.Fprintf(b.progress, "simulating %s, %s, repetition %d\n", g.Scenario, g.title(), g.Rep+1)
-		file, err := b.writeScenario(group)
+		fmt.Fprintf(tb.progress, "simulating %s, %s, repetition %d\n", g.Scenario, g.title(), g.Rep+1)
+		file, err := tb.writeScenario(group)
 		if err != nil {
 			return all, err
 		}
-		cmd := exec.CommandContext(ctx, b.binary, "simulate", "--json", file)
-		cmd.Stderr = b.progress
+		cmd := exec.CommandContext(ctx, tb.binary, "simulate", "--json", file)
+		cmd.Stderr = tb.progress
 		out, err := cmd.Output()
 		if err != nil {
 			return all, fmt.Errorf("backhand simulate %s: %w", file, err)
@@ -93,7 +93,7 @@ type scenarioData struct {
 	Policies       []policy
 }
 
-func (b *testbed) writeScenario(group []measurement) (string, error) {
+func (tb *testbed) writeScenario(group []measurement) (string, error) {
 	g := group[0]
 	drawn, err := g.trace.Generate()
 	if err != nil {
@@ -103,11 +103,11 @@ func (b *testbed) writeScenario(group []measurement) (string, error) {
 	for _, q := range drawn.Requests {
 		fmt.Fprintf(&requests, "%.6f %.6f\n", q.At.Seconds(), ms(q.Work))
 	}
-	v := scenarioData{measurement: g, Warm: b.opt.warmup, Measured: b.opt.duration, Trace: g.trace, Workers: apacheWorkers, Spans: g.trace.AntagonistSpans()}
+	v := scenarioData{measurement: g, Warm: tb.opt.warmup, Measured: tb.opt.duration, Trace: g.trace, Workers: apacheWorkers, Spans: g.trace.AntagonistSpans()}
 	for _, t := range group {
 		v.Policies = append(v.Policies, t.policy)
 	}
-	dir, err := b.makeDir("simulated-" + strings.ReplaceAll(g.name(), "/", "-"))
+	dir, err := tb.makeDir("simulated-" + strings.ReplaceAll(g.name(), "/", "-"))
 	if err != nil {
 		return "", err
 	}

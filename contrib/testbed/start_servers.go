@@ -42,28 +42,28 @@ type templateData struct {
 
 // makeDir creates a directory if needed and returns its path. A host keeps its directory across
 // measurements, because its agent caches host information there.
-func (b *testbed) makeDir(name string) (string, error) {
-	dir := filepath.Join(b.dir, name)
+func (tb *testbed) makeDir(name string) (string, error) {
+	dir := filepath.Join(tb.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	return dir, os.Chmod(dir, 0o755)
 }
 
-func (b *testbed) originAddrs() (list []string) {
-	for i := range b.opt.members {
+func (tb *testbed) originAddrs() (list []string) {
+	for i := range tb.opt.members {
 		list = append(list, address(memberHost(i))+originPort)
 	}
 	return list
 }
 
-func (b *testbed) startOrigins(p *processSet, t measurement) error {
+func (tb *testbed) startOrigins(p *processSet, t measurement) error {
 	spec := origin.Spec{Slots: t.trace.Slots, Workers: apacheWorkers}
 	if t.policy.key == keyApache {
 		spec.HeartbeatAddr = apacheHeartbeatAddr
 	}
-	for i := range b.opt.members {
-		dir, err := b.makeDir(fmt.Sprintf("m%d", i))
+	for i := range tb.opt.members {
+		dir, err := tb.makeDir(fmt.Sprintf("m%d", i))
 		if err != nil {
 			return err
 		}
@@ -74,24 +74,24 @@ func (b *testbed) startOrigins(p *processSet, t measurement) error {
 		}
 		host := memberHost(i)
 		spec.Members = append(spec.Members, origin.Member{
-			Namespace: b.net.namespace(host), Listen: address(host) + originPort, LoadAvgPath: avg,
+			Namespace: tb.net.namespace(host), Listen: address(host) + originPort, LoadAvgPath: avg,
 		})
 	}
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
 	}
-	_, err = p.start("origins", roleOrigins, exec.Command(b.executable, originCommand, string(text)))
+	_, err = p.start("origins", roleOrigins, exec.Command(tb.executable, originCommand, string(text)))
 	return err
 }
 
 // startSelf runs a subcommand of this program on a host, with spec as its JSON argument.
-func (b *testbed) startSelf(p *processSet, host int, name, role, command string, spec any) error {
+func (tb *testbed) startSelf(p *processSet, host int, name, role, command string, spec any) error {
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
 	}
-	cmd := b.net.command(host, b.executable, command, string(text))
+	cmd := tb.net.command(host, tb.executable, command, string(text))
 	cmd.Env = append(os.Environ(), singleThreadEnv)
 	_, err = p.start(name, role, cmd)
 	return err
@@ -100,13 +100,13 @@ func (b *testbed) startSelf(p *processSet, host int, name, role, command string,
 // singleThreadEnv is set for agents and the ideal balancer, because many hosts share the machine.
 const singleThreadEnv = "GOMAXPROCS=1"
 
-func (b *testbed) startAgents(p *processSet, t measurement) error {
-	for i := range b.opt.members {
+func (tb *testbed) startAgents(p *processSet, t measurement) error {
+	for i := range tb.opt.members {
 		v := templateData{Name: fmt.Sprintf("m%d", i), Addr: address(memberHost(i)), Member: true, Slots: t.trace.Slots}
-		if b.opt.untuned {
+		if tb.opt.untuned {
 			v.Slots = 0
 		}
-		if err := b.startAgent(p, t, memberHost(i), roleAgents, v); err != nil {
+		if err := tb.startAgent(p, t, memberHost(i), roleAgents, v); err != nil {
 			return err
 		}
 	}
@@ -114,53 +114,53 @@ func (b *testbed) startAgents(p *processSet, t measurement) error {
 }
 
 // startAgent starts a host's agent. A member sees its origin's load average, not the machine's.
-func (b *testbed) startAgent(p *processSet, t measurement, host int, role string, v templateData) (err error) {
-	if v.Run, err = b.makeDir(v.Name); err != nil {
+func (tb *testbed) startAgent(p *processSet, t measurement, host int, role string, v templateData) (err error) {
+	if v.Run, err = tb.makeDir(v.Name); err != nil {
 		return err
 	}
-	v.Cluster, v.Interval = b.net.prefix, t.Gossip
+	v.Cluster, v.Interval = tb.net.prefix, t.Gossip
 	file, err := renderConfig("agent.toml", v.Run, v)
 	if err != nil {
 		return err
 	}
-	argv := []string{b.binary, "run", "--config", file}
+	argv := []string{tb.binary, "run", "--config", file}
 	if v.Member {
 		mount := []string{"sh", "-c", `mount --bind "$0" /proc/loadavg && exec "$@"`, filepath.Join(v.Run, "loadavg")}
 		argv = append(mount, argv...)
 	}
-	cmd := b.net.command(host, argv...)
+	cmd := tb.net.command(host, argv...)
 	cmd.Env = append(os.Environ(), singleThreadEnv)
 	_, err = p.start(v.Name, role, cmd)
 	return err
 }
 
-func (b *testbed) startIdeal(p *processSet, t measurement) ([]string, error) {
+func (tb *testbed) startIdeal(p *processSet, t measurement) ([]string, error) {
 	addr := address(frontHost(0))
 	spec := ideal.Spec{Listen: addr + ":80", Control: addr + controlPort, Slots: t.trace.Slots}
-	for i := range b.opt.members {
+	for i := range tb.opt.members {
 		spec.Members = append(spec.Members, address(memberHost(i))+":80")
 	}
-	return []string{spec.Listen}, b.startSelf(p, frontHost(0), "ideal", roleFronts, idealCommand, spec)
+	return []string{spec.Listen}, tb.startSelf(p, frontHost(0), "ideal", roleFronts, idealCommand, spec)
 }
 
-func (b *testbed) startFronts(p *processSet, t measurement) (addrs []string, err error) {
+func (tb *testbed) startFronts(p *processSet, t measurement) (addrs []string, err error) {
 	for i := range t.Fronts {
 		v := templateData{Name: fmt.Sprintf("f%d", i), Addr: address(frontHost(i)), Chain: t.policy.chain}
 		addrs = append(addrs, v.Addr+":80")
-		if err := b.startAgent(p, t, frontHost(i), roleFronts, v); err != nil {
+		if err := tb.startAgent(p, t, frontHost(i), roleFronts, v); err != nil {
 			return nil, err
 		}
 	}
 	return addrs, nil
 }
 
-func (b *testbed) startRivals(p *processSet, t measurement) (addrs []string, err error) {
+func (tb *testbed) startRivals(p *processSet, t measurement) (addrs []string, err error) {
 	for i := range t.Fronts {
 		name := fmt.Sprintf("f%d", i)
 		v := templateData{
-			Name: name, Addr: address(frontHost(i)), Members: b.originAddrs(), Balance: t.policy.balance, Beats: apacheHeartbeatAddr,
+			Name: name, Addr: address(frontHost(i)), Members: tb.originAddrs(), Balance: t.policy.balance, Beats: apacheHeartbeatAddr,
 		}
-		if v.Run, err = b.makeDir(name + "-" + t.policy.key); err != nil {
+		if v.Run, err = tb.makeDir(name + "-" + t.policy.key); err != nil {
 			return nil, err
 		}
 		file, err := renderConfig(t.policy.conf, v.Run, v)
@@ -172,7 +172,7 @@ func (b *testbed) startRivals(p *processSet, t measurement) (addrs []string, err
 			argv = append(argv, strings.NewReplacer("{conf}", file, "{run}", v.Run).Replace(a))
 		}
 		addrs = append(addrs, v.Addr+":80")
-		if _, err := p.start(name, roleFronts, b.net.command(frontHost(i), argv...)); err != nil {
+		if _, err := p.start(name, roleFronts, tb.net.command(frontHost(i), argv...)); err != nil {
 			return nil, err
 		}
 	}

@@ -40,41 +40,41 @@ func newTestbed(ctx context.Context, opt options, measurements []measurement, pr
 	return b, nil
 }
 
-func (b *testbed) prepare(ctx context.Context, measurements []measurement) (err error) {
-	if err := os.Chmod(b.dir, 0o755); err != nil { // for servers that drop root
+func (tb *testbed) prepare(ctx context.Context, measurements []measurement) (err error) {
+	if err := os.Chmod(tb.dir, 0o755); err != nil { // for servers that drop root
 		return err
 	}
-	if b.binary, b.commit, err = repo.EnsureBinary(ctx, b.opt.binary, b.dir, b.progress); err != nil {
+	if tb.binary, tb.commit, err = repo.EnsureBinary(ctx, tb.opt.binary, tb.dir, tb.progress); err != nil {
 		return err
 	}
 	if len(measurements) > 0 {
-		b.net, err = newNetwork(b.opt.members, maxFronts(measurements))
+		tb.net, err = newNetwork(tb.opt.members, maxFronts(measurements))
 	}
 	return err
 }
 
-func (b *testbed) close() error {
+func (tb *testbed) close() error {
 	var err error
-	if b.net != nil {
-		err = b.net.close()
+	if tb.net != nil {
+		err = tb.net.close()
 	}
-	if b.opt.keepFiles {
-		fmt.Fprintln(b.progress, "files kept in", b.dir)
+	if tb.opt.keepFiles {
+		fmt.Fprintln(tb.progress, "files kept in", tb.dir)
 		return err
 	}
-	return errors.Join(err, os.RemoveAll(b.dir))
+	return errors.Join(err, os.RemoveAll(tb.dir))
 }
 
 // measure starts all processes, runs one measurement and stops them again.
-func (b *testbed) measure(ctx context.Context, t measurement) (sample, error) {
-	p := &processSet{dir: b.dir}
+func (tb *testbed) measure(ctx context.Context, t measurement) (sample, error) {
+	p := &processSet{dir: tb.dir}
 	defer p.stop()
-	spec := load.Spec{Trace: t.trace, Members: b.originAddrs(), Warmup: b.opt.warmup, Duration: b.opt.duration}
-	if err := b.startOrigins(p, t); err != nil {
+	spec := load.Spec{Trace: t.trace, Members: tb.originAddrs(), Warmup: tb.opt.warmup, Duration: tb.opt.duration}
+	if err := tb.startOrigins(p, t); err != nil {
 		return sample{}, err
 	}
 	if t.policy.kind != kindRival {
-		if err := b.startAgents(p, t); err != nil {
+		if err := tb.startAgents(p, t); err != nil {
 			return sample{}, err
 		}
 	}
@@ -82,31 +82,31 @@ func (b *testbed) measure(ctx context.Context, t measurement) (sample, error) {
 	switch t.policy.kind {
 	case kindIdeal:
 		spec.IdealControl = address(frontHost(0)) + controlPort
-		spec.Fronts, err = b.startIdeal(p, t)
+		spec.Fronts, err = tb.startIdeal(p, t)
 	case kindAgent:
-		spec.ExpectedMembers = b.opt.members
-		spec.Fronts, err = b.startFronts(p, t)
+		spec.ExpectedMembers = tb.opt.members
+		spec.Fronts, err = tb.startFronts(p, t)
 	case kindRival:
-		spec.Fronts, err = b.startRivals(p, t)
+		spec.Fronts, err = tb.startRivals(p, t)
 	}
 	if err != nil {
 		return sample{}, err
 	}
 	var result load.Result
-	if err := b.runOnClient(ctx, p, loadCommand, spec, &result); err != nil {
+	if err := tb.runOnClient(ctx, p, loadCommand, spec, &result); err != nil {
 		return sample{}, fmt.Errorf("%s: %w", t.name(), err)
 	}
-	return b.newSample(t, result, p.cpuTimes()), nil
+	return tb.newSample(t, result, p.cpuTimes()), nil
 }
 
 // runOnClient runs a subcommand of this program on the client host and decodes its result.
-func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string, spec, result any) error {
+func (tb *testbed) runOnClient(ctx context.Context, p *processSet, command string, spec, result any) error {
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err
 	}
-	cmd := b.net.command(clientHost, b.executable, command, string(text))
-	out, err := os.Create(filepath.Join(b.dir, "result"))
+	cmd := tb.net.command(clientHost, tb.executable, command, string(text))
+	out, err := os.Create(filepath.Join(tb.dir, "result"))
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string
 	if err != nil {
 		return err
 	}
-	if err := b.waitForExit(ctx, p, x); err != nil {
+	if err := tb.waitForExit(ctx, p, x); err != nil {
 		return err
 	}
 	if !x.Cmd.ProcessState.Success() {
@@ -129,7 +129,7 @@ func (b *testbed) runOnClient(ctx context.Context, p *processSet, command string
 }
 
 // waitForExit waits for x to exit. It fails if another process exits first.
-func (b *testbed) waitForExit(ctx context.Context, p *processSet, x *process) error {
+func (tb *testbed) waitForExit(ctx context.Context, p *processSet, x *process) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {

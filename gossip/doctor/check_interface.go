@@ -14,27 +14,27 @@ const (
 	wantedReceiveBuffer = 4 << 20
 )
 
-func (h *Interface) isLoopback() bool { return h.Flags&net.FlagLoopback != 0 }
+func (i *Interface) isLoopback() bool { return i.Flags&net.FlagLoopback != 0 }
 
-// hasAddr reports whether h has address a. lo owns all of 127.0.0.0/8 but lists only 127.0.0.1.
-func (h *Interface) hasAddr(a netip.Addr) bool {
-	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool {
-		return p.Addr() == a || a.IsLoopback() && h.isLoopback() && p.Contains(a)
+// hasAddr reports whether i has address a. lo owns all of 127.0.0.0/8 but lists only 127.0.0.1.
+func (i *Interface) hasAddr(a netip.Addr) bool {
+	return slices.ContainsFunc(i.Addrs, func(p netip.Prefix) bool {
+		return p.Addr() == a || a.IsLoopback() && i.isLoopback() && p.Contains(a)
 	})
 }
 
 // isOnLink reports whether a is in one of the interface's networks.
-func (h *Interface) isOnLink(a netip.Addr) bool {
-	return slices.ContainsFunc(h.Addrs, func(p netip.Prefix) bool { return p.Contains(a) })
+func (i *Interface) isOnLink(a netip.Addr) bool {
+	return slices.ContainsFunc(i.Addrs, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // overlaps reports whether one of the interface's networks overlaps n.
-func (h *Interface) overlaps(n netip.Prefix) bool {
-	return slices.ContainsFunc(h.Addrs, n.Overlaps)
+func (i *Interface) overlaps(n netip.Prefix) bool {
+	return slices.ContainsFunc(i.Addrs, n.Overlaps)
 }
 
-func (h *Interface) broadcastAddrs() (all []netip.Addr) {
-	for _, p := range h.Addrs {
+func (i *Interface) broadcastAddrs() (all []netip.Addr) {
+	for _, p := range i.Addrs {
 		if a := p.Masked().Addr(); a.Is4() && p.Bits() < 31 {
 			b := a.As4()
 			binary.BigEndian.PutUint32(b[:], binary.BigEndian.Uint32(b[:])|(1<<(32-p.Bits())-1))

@@ -92,40 +92,40 @@ type examination struct {
 	receivers []*receiver
 }
 
-func (x *examination) run(ctx context.Context) (err error) {
-	f := x.facts
-	if x.opt.Agent != nil {
-		if f.Agent, err = x.opt.Agent(ctx); err != nil {
+func (ex *examination) run(ctx context.Context) (err error) {
+	f := ex.facts
+	if ex.opt.Agent != nil {
+		if f.Agent, err = ex.opt.Agent(ctx); err != nil {
 			f.Agent, f.NoAgent = nil, err.Error()
 		}
 	}
 	if f.isStandalone() {
 		return nil
 	}
-	if f.Interfaces, err = x.sys.listInterfaces(); err != nil {
+	if f.Interfaces, err = ex.sys.listInterfaces(); err != nil {
 		return fmt.Errorf("list network interfaces: %w", err)
 	}
-	before := readKernel(x.sys.procFS)
-	x.openLinks()
-	x.exchangeBeats(ctx)
+	before := readKernel(ex.sys.procFS)
+	ex.openLinks()
+	ex.exchangeBeats(ctx)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("interrupted: %w", err)
 	}
-	f.Kernel = readKernel(x.sys.procFS)
+	f.Kernel = readKernel(ex.sys.procFS)
 	f.Kernel.ReversePath -= min(before.ReversePath, f.Kernel.ReversePath)
 	f.Kernel.Overrun -= min(before.Overrun, f.Kernel.Overrun)
-	x.updateAgentCounters(ctx)
-	f.Answers = x.queryPeers(ctx)
+	ex.updateAgentCounters(ctx)
+	f.Answers = ex.queryPeers(ctx)
 	return nil
 }
 
 // updateAgentCounters queries the agent again and stores the increase in its counters.
-func (x *examination) updateAgentCounters(ctx context.Context) {
-	before := x.facts.Agent
+func (ex *examination) updateAgentCounters(ctx context.Context) {
+	before := ex.facts.Agent
 	if before == nil {
 		return
 	}
-	after, err := x.opt.Agent(ctx)
+	after, err := ex.opt.Agent(ctx)
 	if err != nil { // the agent has just stopped or is too busy; keep its first response
 		before.Sent = 0
 		before.Rejected = nil
@@ -139,113 +139,113 @@ func (x *examination) updateAgentCounters(ctx context.Context) {
 			}
 		}
 	}
-	x.facts.Agent = after
+	ex.facts.Agent = after
 }
 
 // openLinks opens the transports on which beats arrive.
-func (x *examination) openLinks() {
-	f := x.facts
+func (ex *examination) openLinks() {
+	f := ex.facts
 	for _, d := range f.Send {
-		l := Link{To: d.String(), Addr: d.Addr, TTL: d.TTL, Holders: udpPortOwners(x.sys.procFS, d.Addr.Port())}
-		x.openLink(l, func() (gossip.Transport, error) {
-			return x.sys.openTransport(d, gossip.SocketConfig{Interface: f.Interface, Source: f.Source})
+		l := Link{To: d.String(), Addr: d.Addr, TTL: d.TTL, Holders: udpPortOwners(ex.sys.procFS, d.Addr.Port())}
+		ex.openLink(l, func() (gossip.Transport, error) {
+			return ex.sys.openTransport(d, gossip.SocketConfig{Interface: f.Interface, Source: f.Source})
 		})
 	}
 	if len(f.Config.Peers) > 0 && f.Agent == nil {
-		l := Link{To: "gossip.peers", Addr: f.Listen, Unicast: true, Holders: udpPortOwners(x.sys.procFS, f.Listen.Port())}
-		if l.ByAgent = isBoundByAgent(x.sys.procFS, f.Listen); l.ByAgent {
+		l := Link{To: "gossip.peers", Addr: f.Listen, Unicast: true, Holders: udpPortOwners(ex.sys.procFS, f.Listen.Port())}
+		if l.ByAgent = isBoundByAgent(ex.sys.procFS, f.Listen); l.ByAgent {
 			f.Links = append(f.Links, l)
 			return
 		}
-		x.openLink(l, func() (gossip.Transport, error) {
-			return x.sys.listenUnicast(gossip.UnicastConfig{Listen: f.Listen, Peers: f.Config.Peers, Resolver: x.sys.resolver})
+		ex.openLink(l, func() (gossip.Transport, error) {
+			return ex.sys.listenUnicast(gossip.UnicastConfig{Listen: f.Listen, Peers: f.Config.Peers, Resolver: ex.sys.resolver})
 		})
 	}
 }
 
 // openLink opens a link, or records why it cannot be opened.
-func (x *examination) openLink(l Link, open func() (gossip.Transport, error)) {
+func (ex *examination) openLink(l Link, open func() (gossip.Transport, error)) {
 	t, err := open()
 	if err != nil {
 		l.Refused, l.Taken = err.Error(), errors.Is(err, syscall.EADDRINUSE)
 	}
-	x.facts.Links = append(x.facts.Links, l)
+	ex.facts.Links = append(ex.facts.Links, l)
 	if err != nil {
 		return
 	}
-	e := &receiver{linkIndex: len(x.facts.Links) - 1, transport: t, counter: x.newDatagramCounter()}
-	h := x.facts.beatInterface()
+	e := &receiver{linkIndex: len(ex.facts.Links) - 1, transport: t, counter: ex.newDatagramCounter()}
+	h := ex.facts.beatInterface()
 	if h == nil {
-		x.receivers = append(x.receivers, e)
+		ex.receivers = append(ex.receivers, e)
 		return
 	}
-	if s, err := x.sys.openSniffer(h.Name, l.Addr); err == nil {
+	if s, err := ex.sys.openSniffer(h.Name, l.Addr); err == nil {
 		e.sniffer = s
 	}
-	x.receivers = append(x.receivers, e)
+	ex.receivers = append(ex.receivers, e)
 	if !l.isMulticast() || h.isLoopback() {
 		return
 	}
-	for _, d := range x.facts.Send {
+	for _, d := range ex.facts.Send {
 		if d.Addr == l.Addr {
-			x.listenOnOtherInterfaces(d, h)
+			ex.listenOnOtherInterfaces(d, h)
 		}
 	}
 }
 
 // listenOnOtherInterfaces joins the group on other interfaces, in case ours is the wrong one.
-func (x *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interface) {
+func (ex *examination) listenOnOtherInterfaces(d gossip.Destination, ours *Interface) {
 	n := 0
-	for _, h := range x.facts.Interfaces {
+	for _, h := range ex.facts.Interfaces {
 		const requiredFlags = net.FlagUp | net.FlagRunning | net.FlagMulticast
 		if h.Name == ours.Name || h.isLoopback() || h.Flags&requiredFlags != requiredFlags || n == maxOtherInterfaces {
 			continue
 		}
-		t, err := x.sys.openTransport(d, gossip.SocketConfig{Interface: h.Name})
+		t, err := ex.sys.openTransport(d, gossip.SocketConfig{Interface: h.Name})
 		if err != nil {
 			continue // the interface has no address in the group's address family
 		}
 		n++
-		x.receivers = append(x.receivers, &receiver{
-			linkIndex: len(x.facts.Links) - 1, otherInterface: h.Name, transport: t, counter: x.newDatagramCounter(),
+		ex.receivers = append(ex.receivers, &receiver{
+			linkIndex: len(ex.facts.Links) - 1, otherInterface: h.Name, transport: t, counter: ex.newDatagramCounter(),
 		})
 	}
 }
 
 // exchangeBeats sends and receives beats for the duration of Options.For.
-func (x *examination) exchangeBeats(ctx context.Context) {
+func (ex *examination) exchangeBeats(ctx context.Context) {
 	start := time.Now()
 	var wg, sniffers sync.WaitGroup
-	for _, e := range x.receivers {
+	for _, e := range ex.receivers {
 		wg.Go(e.receiveLoop)
 		if e.sniffer != nil {
 			sniffers.Go(e.captureLoop)
 		}
 	}
-	lookupCtx, cancel := context.WithTimeout(ctx, max(x.opt.For, peerLookupTimeout))
+	lookupCtx, cancel := context.WithTimeout(ctx, max(ex.opt.For, peerLookupTimeout))
 	defer cancel()
-	wg.Go(func() { x.facts.PeerPlaces = x.resolvePeers(lookupCtx, x.facts.Config.Peers, x.facts.Listen) })
+	wg.Go(func() { ex.facts.PeerPlaces = ex.resolvePeers(lookupCtx, ex.facts.Config.Peers, ex.facts.Listen) })
 	wg.Go(func() {
-		x.facts.SeedPlaces = x.dialSeeds(lookupCtx, x.resolvePeers(lookupCtx, x.facts.Seeds, x.facts.Advertise))
+		ex.facts.SeedPlaces = ex.dialSeeds(lookupCtx, ex.resolvePeers(lookupCtx, ex.facts.Seeds, ex.facts.Advertise))
 	})
-	listenCtx, stop := context.WithTimeout(ctx, x.opt.For)
+	listenCtx, stop := context.WithTimeout(ctx, ex.opt.For)
 	defer stop()
-	x.sendBeats(listenCtx)
+	ex.sendBeats(listenCtx)
 	// Stop capturing first, so that every captured datagram has time to reach our socket.
-	for _, e := range x.receivers {
+	for _, e := range ex.receivers {
 		if e.sniffer != nil {
 			_ = e.sniffer.Close()
 		}
 	}
 	sniffers.Wait()
 	sleep(ctx, deliveryDelay)
-	for _, e := range x.receivers {
+	for _, e := range ex.receivers {
 		_ = e.transport.Close()
 	}
 	wg.Wait()
-	x.facts.Took = time.Since(start)
-	for _, e := range x.receivers {
-		e.storeResults(x.facts)
+	ex.facts.Took = time.Since(start)
+	for _, e := range ex.receivers {
+		e.storeResults(ex.facts)
 	}
 }
 
@@ -281,9 +281,9 @@ func listInterfaces() ([]Interface, error) {
 }
 
 // ownIDs returns the node IDs that this host announces, starting with the one in use now.
-func (x *examination) ownIDs() []node.ID {
-	ids := []node.ID{x.doctorID}
-	if a := x.facts.Agent; a != nil {
+func (ex *examination) ownIDs() []node.ID {
+	ids := []node.ID{ex.doctorID}
+	if a := ex.facts.Agent; a != nil {
 		if id, err := node.ParseID(a.ID); err == nil {
 			ids = slices.Insert(ids, 0, id)
 		}

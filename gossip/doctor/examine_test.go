@@ -63,34 +63,34 @@ func newTestbed(t *testing.T, peers ...string) *testbed {
 }
 
 // start starts an agent that has no web server. The agent runs until the test ends.
-func (b *testbed) start(id byte, a netip.AddrPort) {
+func (tb *testbed) start(id byte, a netip.AddrPort) {
 	g, err := gossip.New(gossip.Config{
 		Cluster: "web", ID: node.ID{id}, Boot: 1, Accept: []netip.Prefix{prefix("10.58.4.0/24")},
-		Transports: []gossip.Transport{b.network.Transport(a)},
+		Transports: []gossip.Transport{tb.network.Transport(a)},
 		Describe: func(now time.Time) node.Node {
 			return node.Node{Name: "www" + string('0'+rune(id)), Addr: netip.AddrPortFrom(a.Addr(), 80), State: node.Up, Stats: node.Stats{CPUs: 1}}
 		},
 	})
 	if err != nil {
-		b.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
-	b.peers[a.Addr().String()] = g
-	ctx, cancel := context.WithCancel(b.t.Context())
+	tb.peers[a.Addr().String()] = g
+	ctx, cancel := context.WithCancel(tb.t.Context())
 	done := make(chan error)
 	go func() { done <- g.Run(ctx) }()
-	b.t.Cleanup(func() { cancel(); <-done })
+	tb.t.Cleanup(func() { cancel(); <-done })
 }
 
 // dial connects to a peer's status page, which lists the nodes that the peer knows.
-func (b *testbed) dial(_ context.Context, _, address string) (net.Conn, error) {
+func (tb *testbed) dial(_ context.Context, _, address string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(address)
-	g := b.peers[host]
+	g := tb.peers[host]
 	if g == nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	b.mu.Lock()
-	b.asked = append(b.asked, host)
-	b.mu.Unlock()
+	tb.mu.Lock()
+	tb.asked = append(tb.asked, host)
+	tb.mu.Unlock()
 	ours, theirs := net.Pipe()
 	go func() {
 		defer theirs.Close()
@@ -109,12 +109,12 @@ func (b *testbed) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return ours, nil
 }
 
-func (b *testbed) examine() *Report {
-	b.t.Helper()
-	if err := b.x.run(b.t.Context()); err != nil {
-		b.t.Fatal(err)
+func (tb *testbed) examine() *Report {
+	tb.t.Helper()
+	if err := tb.x.run(tb.t.Context()); err != nil {
+		tb.t.Fatal(err)
 	}
-	return Judge(b.x.facts)
+	return Judge(tb.x.facts)
 }
 
 // The states helper returns the result of each check in the doctor's report.

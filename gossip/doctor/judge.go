@@ -54,17 +54,17 @@ func fail(remedy, format string, args ...any) outcome {
 }
 
 // downgradeIf turns a failure into a note if harmless is true.
-func (f outcome) downgradeIf(harmless bool) outcome {
-	if harmless && f.state == Fail {
-		f.state = Note
+func (o outcome) downgradeIf(harmless bool) outcome {
+	if harmless && o.state == Fail {
+		o.state = Note
 	}
-	return f
+	return o
 }
 
 // partialIf marks a failure as partial if partial is true, so that child checks are not skipped.
-func (f outcome) partialIf(partial bool) outcome {
-	f.isPartial = partial
-	return f
+func (o outcome) partialIf(partial bool) outcome {
+	o.isPartial = partial
+	return o
 }
 
 // check is a node in the tree of checks.

@@ -29,8 +29,8 @@ const (
 )
 
 // queryPeers asks some of the live peers whether they receive this host's beats.
-func (x *examination) queryPeers(ctx context.Context) []Answer {
-	peers := x.peersToQuery()
+func (ex *examination) queryPeers(ctx context.Context) []Answer {
+	peers := ex.peersToQuery()
 	answers := make([]Answer, len(peers))
 	slots := make(chan struct{}, maxConcurrency)
 	var wg sync.WaitGroup
@@ -38,7 +38,7 @@ func (x *examination) queryPeers(ctx context.Context) []Answer {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			answers[i] = x.queryPeer(ctx, p)
+			answers[i] = ex.queryPeer(ctx, p)
 		})
 	}
 	wg.Wait()
@@ -46,8 +46,8 @@ func (x *examination) queryPeers(ctx context.Context) []Answer {
 }
 
 // peersToQuery returns up to maxQueriedPeers live peers known to the doctor or the local agent.
-func (x *examination) peersToQuery() []Heard {
-	f := x.facts
+func (ex *examination) peersToQuery() []Heard {
+	f := ex.facts
 	// A node that is leaving, such as another doctor, has no status page to query.
 	peers := slices.DeleteFunc(f.acceptedPeers(f.Links), func(h Heard) bool { return h.State == node.Leaving })
 	if f.Agent != nil {
@@ -65,7 +65,7 @@ func (x *examination) peersToQuery() []Heard {
 }
 
 // queryPeer fetches a peer's status page as JSON.
-func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
+func (ex *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	a := Answer{Name: p.Name, Addr: p.Addr}
 	if p.Direct {
 		a.Error = "it only sends beats and has no status page"
@@ -73,13 +73,13 @@ func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	client := x.newHTTPClient()
+	client := ex.newHTTPClient()
 	defer client.CloseIdleConnections()
 	scheme := "http://"
 	if p.TLS {
 		scheme = "https://"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+p.Addr.String()+x.opt.Page+"view.json", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+p.Addr.String()+ex.opt.Page+"view.json", nil)
 	if err != nil {
 		a.Error = err.Error()
 		return a
@@ -96,7 +96,7 @@ func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 		a.Error = fmt.Sprintf("status %d", res.StatusCode)
 		return a
 	}
-	if err := parseStatusPage(io.LimitReader(res.Body, maxPageBytes), x.ownIDs(), &a, start.Add(half)); err != nil {
+	if err := parseStatusPage(io.LimitReader(res.Body, maxPageBytes), ex.ownIDs(), &a, start.Add(half)); err != nil {
 		a.Error = "the response is not an agent's status page"
 	}
 	return a
@@ -104,14 +104,14 @@ func (x *examination) queryPeer(ctx context.Context, p Heard) Answer {
 
 // newHTTPClient returns a client that, like an agent, connects from this node's address and uses
 // neither proxies nor redirects.
-func (x *examination) newHTTPClient() *http.Client {
-	dial := x.sys.dial
-	if a := x.facts.Address.Addr(); a.IsValid() && x.sys.dialerFrom != nil {
-		dial = x.sys.dialerFrom(a)
+func (ex *examination) newHTTPClient() *http.Client {
+	dial := ex.sys.dial
+	if a := ex.facts.Address.Addr(); a.IsValid() && ex.sys.dialerFrom != nil {
+		dial = ex.sys.dialerFrom(a)
 	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, TLSClientConfig: x.opt.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
+			DialContext: dial, TLSClientConfig: ex.opt.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -34,10 +34,10 @@ type receiver struct {
 }
 
 // receiveLoop records datagrams until the transport is closed.
-func (e *receiver) receiveLoop() {
+func (r *receiver) receiveLoop() {
 	buf := make([]byte, receiveBufferSize)
 	for {
-		n, from, err := e.transport.Receive(buf)
+		n, from, err := r.transport.Receive(buf)
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
@@ -45,44 +45,44 @@ func (e *receiver) receiveLoop() {
 			time.Sleep(receiveRetryDelay)
 			continue
 		}
-		e.counter.record(buf[:n], from.Addr())
+		r.counter.record(buf[:n], from.Addr())
 	}
 }
 
 // captureLoop counts captured datagrams until the sniffer is closed.
-func (e *receiver) captureLoop() {
-	e.capturedBySender = map[netip.Addr]int{}
+func (r *receiver) captureLoop() {
+	r.capturedBySender = map[netip.Addr]int{}
 	for {
-		from, err := e.sniffer.nextSender()
+		from, err := r.sniffer.nextSender()
 		if err != nil {
 			return
 		}
-		if _, known := e.capturedBySender[from]; known || len(e.capturedBySender) < maxSources {
-			e.capturedBySender[from]++
+		if _, known := r.capturedBySender[from]; known || len(r.capturedBySender) < maxSources {
+			r.capturedBySender[from]++
 		}
 	}
 }
 
 // storeResults copies the results into f. Both loops must have returned.
-func (e *receiver) storeResults(f *Facts) {
-	l := &f.Links[e.linkIndex]
-	sources := e.counter.sortedSources()
-	if e.otherInterface != "" {
+func (r *receiver) storeResults(f *Facts) {
+	l := &f.Links[r.linkIndex]
+	sources := r.counter.sortedSources()
+	if r.otherInterface != "" {
 		for _, s := range sources {
 			if s.clusterBeatCount() > 0 && !f.isLocalAddr(s.From) {
-				l.Elsewhere = append(l.Elsewhere, Elsewhere{Interface: e.otherInterface, From: s.From})
+				l.Elsewhere = append(l.Elsewhere, Elsewhere{Interface: r.otherInterface, From: s.From})
 			}
 		}
 		return
 	}
-	l.Own, l.Sources, l.Crowded = e.counter.ownBeats, sources, e.counter.overflowed
-	f.Clones = append(f.Clones, e.counter.clones...)
-	l.Sent = e.beatsSent
-	if e.sendErr != nil {
-		l.SendError = e.sendErr.Error()
+	l.Own, l.Sources, l.Crowded = r.counter.ownBeats, sources, r.counter.overflowed
+	f.Clones = append(f.Clones, r.counter.clones...)
+	l.Sent = r.beatsSent
+	if r.sendErr != nil {
+		l.SendError = r.sendErr.Error()
 	}
-	l.WireKnown = e.sniffer != nil
-	for from, n := range e.capturedBySender {
+	l.WireKnown = r.sniffer != nil
+	for from, n := range r.capturedBySender {
 		if !f.isLocalAddr(from) {
 			l.Wire = append(l.Wire, Arrival{From: from, Count: n})
 		}
@@ -105,41 +105,41 @@ type datagramCounter struct {
 	clones     []Heard
 }
 
-func (x *examination) newDatagramCounter() *datagramCounter {
+func (ex *examination) newDatagramCounter() *datagramCounter {
 	return &datagramCounter{
-		facts: x.facts, ownIDs: x.ownIDs(), keys: x.opt.Keys, parser: wire.NewParser(wire.HashCluster(x.facts.Cluster)),
+		facts: ex.facts, ownIDs: ex.ownIDs(), keys: ex.opt.Keys, parser: wire.NewParser(wire.HashCluster(ex.facts.Cluster)),
 		sources: map[netip.Addr]*Source{},
 	}
 }
 
-func (t *datagramCounter) record(b []byte, from netip.Addr) {
+func (c *datagramCounter) record(b []byte, from netip.Addr) {
 	from = from.Unmap().WithZone("")
-	k, beat := t.classify(b)
-	n := &t.beat.Node
-	local := t.facts.isLocalAddr(from)
-	ourID := beat && slices.Contains(t.ownIDs, n.ID)
+	k, beat := c.classify(b)
+	n := &c.beat.Node
+	local := c.facts.isLocalAddr(from)
+	ourID := beat && slices.Contains(c.ownIDs, n.ID)
 	switch {
 	case k == kindAccepted && !beat && local:
 		return // a note from this host; its beats are more informative
-	case beat && local && (ourID || n.Addr == t.facts.Address):
-		t.ownBeats++
+	case beat && local && (ourID || n.Addr == c.facts.Address):
+		c.ownBeats++
 		return
 	case ourID:
-		if len(t.clones) < maxClones {
-			t.clones = append(t.clones, newHeard(n, from))
+		if len(c.clones) < maxClones {
+			c.clones = append(c.clones, newHeard(n, from))
 		}
 		return
-	case local && from == t.facts.Source && (k == kindUnknownKey || k == kindKeyMismatch || k == kindUnencrypted):
-		t.ownBeats++ // from the local agent, whose keys no longer match the key file
+	case local && from == c.facts.Source && (k == kindUnknownKey || k == kindKeyMismatch || k == kindUnencrypted):
+		c.ownBeats++ // from the local agent, whose keys no longer match the key file
 	}
-	s := t.sources[from]
+	s := c.sources[from]
 	if s == nil {
-		if len(t.sources) == maxSources {
-			t.overflowed = true
+		if len(c.sources) == maxSources {
+			c.overflowed = true
 			return
 		}
 		s = &Source{From: from}
-		t.sources[from] = s
+		c.sources[from] = s
 	}
 	s.Count[k]++
 	if k == kindUnknownKey || k == kindKeyMismatch {
@@ -151,12 +151,12 @@ func (t *datagramCounter) record(b []byte, from netip.Addr) {
 }
 
 // classify returns the kind of datagram b and reports whether it is a valid beat, which is then in
-// t.beat. The only other datagrams that agents send are notes.
-func (t *datagramCounter) classify(b []byte) (k datagramKind, beat bool) {
+// c.beat. The only other datagrams that agents send are notes.
+func (c *datagramCounter) classify(b []byte) (k datagramKind, beat bool) {
 	if wire.IsNote(b) {
-		return kindFromParseError(t.parser.ParseNote(b, t.keys, &t.note)), false
+		return kindFromParseError(c.parser.ParseNote(b, c.keys, &c.note)), false
 	}
-	k = kindFromParseError(t.parser.Parse(b, t.keys, &t.beat))
+	k = kindFromParseError(c.parser.Parse(b, c.keys, &c.beat))
 	return k, k == kindAccepted
 }
 
@@ -205,9 +205,9 @@ func kindFromParseError(err error) datagramKind {
 }
 
 // sortedSources returns the sources sorted by address.
-func (t *datagramCounter) sortedSources() []Source {
-	all := make([]Source, 0, len(t.sources))
-	for _, s := range t.sources {
+func (c *datagramCounter) sortedSources() []Source {
+	all := make([]Source, 0, len(c.sources))
+	for _, s := range c.sources {
 		all = append(all, *s)
 	}
 	slices.SortFunc(all, func(a, b Source) int { return a.From.Compare(b.From) })

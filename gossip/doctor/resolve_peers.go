@@ -22,7 +22,7 @@ const (
 )
 
 // resolvePeers resolves configured peers or seeds. self identifies this host among them.
-func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, self netip.AddrPort) []Place {
+func (ex *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, self netip.AddrPort) []Place {
 	peers = peers[:min(len(peers), maxResolvedPeers)]
 	places := make([]Place, len(peers))
 	slots := make(chan struct{}, maxConcurrency)
@@ -31,7 +31,7 @@ func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, sel
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			places[i] = x.resolvePeer(ctx, p)
+			places[i] = ex.resolvePeer(ctx, p)
 			places[i].Self = slices.Contains(places[i].Addrs, self)
 		})
 	}
@@ -39,12 +39,12 @@ func (x *examination) resolvePeers(ctx context.Context, peers []gossip.Peer, sel
 	return places
 }
 
-func (x *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
+func (ex *examination) resolvePeer(ctx context.Context, p gossip.Peer) Place {
 	out := Place{Name: p.String()}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var err error
-	if out.Addrs, err = p.LookUp(ctx, x.sys.resolver, maxAddrsPerPeer); len(out.Addrs) == 0 {
+	if out.Addrs, err = p.LookUp(ctx, ex.sys.resolver, maxAddrsPerPeer); len(out.Addrs) == 0 {
 		out.Error = lookupErrorText(err)
 	}
 	return out
@@ -61,7 +61,7 @@ func lookupErrorText(err error) string {
 }
 
 // dialSeeds connects to the seeds' addresses and records the results in Place.Doors.
-func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
+func (ex *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrency)
 	var mu sync.Mutex
@@ -70,13 +70,13 @@ func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 		p := &places[i]
 		p.Doors = map[string]string{}
 		for _, a := range p.Addrs {
-			if n++; n > maxSeedDials || a == x.facts.Advertise {
+			if n++; n > maxSeedDials || a == ex.facts.Advertise {
 				continue
 			}
 			slots <- struct{}{}
 			wg.Go(func() {
 				defer func() { <-slots }()
-				reason := x.dialSeed(ctx, a)
+				reason := ex.dialSeed(ctx, a)
 				mu.Lock()
 				defer mu.Unlock()
 				p.Doors[a.String()] = reason
@@ -88,10 +88,10 @@ func (x *examination) dialSeeds(ctx context.Context, places []Place) []Place {
 }
 
 // dialSeed connects to a over TCP and returns the reason for failure, or "" on success.
-func (x *examination) dialSeed(ctx context.Context, a netip.AddrPort) string {
+func (ex *examination) dialSeed(ctx context.Context, a netip.AddrPort) string {
 	ctx, cancel := context.WithTimeout(ctx, seedDialTimeout)
 	defer cancel()
-	c, err := x.sys.dial(ctx, "tcp", a.String())
+	c, err := ex.sys.dial(ctx, "tcp", a.String())
 	if err == nil {
 		_ = c.Close()
 		return ""

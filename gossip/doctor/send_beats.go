@@ -15,12 +15,12 @@ const (
 )
 
 // sendBeats sends beats until ctx ends. If a local agent is running, it only waits.
-func (x *examination) sendBeats(ctx context.Context) {
-	if x.facts.Agent != nil {
+func (ex *examination) sendBeats(ctx context.Context) {
+	if ex.facts.Agent != nil {
 		<-ctx.Done()
 		return
 	}
-	n := x.doctorNode()
+	n := ex.doctorNode()
 	var buffers [][]byte
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -31,13 +31,13 @@ func (x *examination) sendBeats(ctx context.Context) {
 		case <-timer.C:
 		}
 		var err error
-		buffers, err = wire.Append(buffers[:0], &n, wire.HashCluster(x.facts.Cluster), x.opt.Keys)
-		for _, e := range x.receivers {
+		buffers, err = wire.Append(buffers[:0], &n, wire.HashCluster(ex.facts.Cluster), ex.opt.Keys)
+		for _, e := range ex.receivers {
 			if e.otherInterface == "" {
 				e.sendBeat(buffers, err)
 			}
 		}
-		interval := x.facts.Interval
+		interval := ex.facts.Interval
 		if n.Sequence < startupBeatCount {
 			interval = startupBeatInterval
 		}
@@ -49,28 +49,28 @@ func (x *examination) sendBeats(ctx context.Context) {
 type fanoutTransport interface{ Fanout() int }
 
 // sendBeat sends a beat, unless encoding it failed with err or there are no destinations yet.
-func (e *receiver) sendBeat(datagrams [][]byte, err error) {
-	if f, ok := e.transport.(fanoutTransport); ok && f.Fanout() == 0 {
+func (r *receiver) sendBeat(datagrams [][]byte, err error) {
+	if f, ok := r.transport.(fanoutTransport); ok && f.Fanout() == 0 {
 		return
 	}
 	for _, b := range datagrams {
 		if err == nil {
-			err = e.transport.Send(b)
+			err = r.transport.Send(b)
 		}
 	}
 	if err != nil {
-		e.sendErr = err
+		r.sendErr = err
 		return
 	}
-	e.beatsSent++
+	r.beatsSent++
 }
 
 // doctorNode returns the node that the doctor announces. It is never eligible for requests.
-func (x *examination) doctorNode() node.Node {
-	f := x.facts
+func (ex *examination) doctorNode() node.Node {
+	f := ex.facts
 	name := "doctor on " + f.Name
 	return node.Node{
-		ID: x.doctorID, Boot: uint64(time.Now().UnixMilli()), Name: name[:min(len(name), node.MaxName)],
+		ID: ex.doctorID, Boot: uint64(time.Now().UnixMilli()), Name: name[:min(len(name), node.MaxName)],
 		Addr: f.Address, TLS: f.TLS, State: node.Leaving, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
 		Interval: f.Interval, Stats: node.Stats{CPUs: 1}, Keys: f.Held,
 	}

@@ -122,23 +122,23 @@ const (
 	idleBatchInterval = 5 * time.Millisecond
 )
 
-func (h *idlePacer) sendDue(now int64) (time.Duration, bool) {
-	if now >= h.g.end {
+func (p *idlePacer) sendDue(now int64) (time.Duration, bool) {
+	if now >= p.g.end {
 		return 0, false
 	}
-	if h.opened == len(h.g.conns) {
+	if p.opened == len(p.g.conns) {
 		return maxPollTimeout, true
 	}
-	if h.opened == 0 || now-h.lastBatchAt >= int64(idleBatchInterval) {
-		h.lastBatchAt = now
-		for range min(idleBatchSize, len(h.g.conns)-h.opened) {
-			h.opened++
-			h.g.startRequest(&h.g.conns[h.opened-1], now)
+	if p.opened == 0 || now-p.lastBatchAt >= int64(idleBatchInterval) {
+		p.lastBatchAt = now
+		for range min(idleBatchSize, len(p.g.conns)-p.opened) {
+			p.opened++
+			p.g.startRequest(&p.g.conns[p.opened-1], now)
 		}
 	}
 	return time.Millisecond, true
 }
 
-func (h *idlePacer) onResponse(*conn, int64) {}
+func (p *idlePacer) onResponse(*conn, int64) {}
 
-func (h *idlePacer) onFailure(*conn) {}
+func (p *idlePacer) onFailure(*conn) {}

@@ -75,19 +75,19 @@ func Run(ctx context.Context, s Spec) error {
 	}
 }
 
-func (f *balancer) handleControl(w http.ResponseWriter, r *http.Request) {
+func (b *balancer) handleControl(w http.ResponseWriter, r *http.Request) {
 	i, err := strconv.Atoi(r.FormValue("member"))
 	by, err2 := strconv.ParseFloat(r.FormValue("slowness"), 64)
-	if err != nil || err2 != nil || i < 0 || i >= len(f.members) {
+	if err != nil || err2 != nil || i < 0 || i >= len(b.members) {
 		http.Error(w, "want a member and its slowness", http.StatusBadRequest)
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.members[i].slowness, f.members[i].failing = by, r.FormValue("fails") == "true"
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.members[i].slowness, b.members[i].failing = by, r.FormValue("fails") == "true"
 }
 
-func (f *balancer) serveConn(c net.Conn) {
+func (b *balancer) serveConn(c net.Conn) {
 	defer c.Close()
 	r := bufio.NewReaderSize(c, 2048)
 	var head []byte
@@ -96,11 +96,11 @@ func (f *balancer) serveConn(c net.Conn) {
 		if head, err = h1.ReadHeader(r, head[:0]); err != nil {
 			return
 		}
-		m := f.choose()
+		m := b.choose()
 		a, err := m.pool.Do(head, responseTimeout)
-		f.mu.Lock()
+		b.mu.Lock()
 		m.inFlight--
-		f.mu.Unlock()
+		b.mu.Unlock()
 		if err != nil {
 			a = h1.Response{Header: []byte("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")}
 		}
@@ -111,14 +111,14 @@ func (f *balancer) serveConn(c net.Conn) {
 }
 
 // choose returns the best member, breaking ties at random, and increments its in-flight count.
-func (f *balancer) choose() *member {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (b *balancer) choose() *member {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	var best *member
 	var least float64
 	equal := 0
-	for _, m := range f.members {
-		score := knee(float64(m.inFlight+1)/f.slots) * m.slowness
+	for _, m := range b.members {
+		score := knee(float64(m.inFlight+1)/b.slots) * m.slowness
 		switch {
 		case m.failing:
 			continue
@@ -131,7 +131,7 @@ func (f *balancer) choose() *member {
 		}
 	}
 	if best == nil {
-		best = f.members[0]
+		best = b.members[0]
 	}
 	best.inFlight++
 	return best

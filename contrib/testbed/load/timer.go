@@ -24,17 +24,17 @@ func newPreciseTimer() (*preciseTimer, error) {
 	return &preciseTimer{os.NewFile(fd, "timer"), fd}, nil
 }
 
-func (c *preciseTimer) close() { c.file.Close() }
+func (t *preciseTimer) close() { t.file.Close() }
 
-func (c *preciseTimer) sleep(d time.Duration) error {
+func (t *preciseTimer) sleep(d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
 	setting := [2]syscall.Timespec{{}, syscall.NsecToTimespec(int64(d))}
-	if _, _, e := syscall.RawSyscall6(syscall.SYS_TIMERFD_SETTIME, c.fd, 0, uintptr(unsafe.Pointer(&setting)), 0, 0, 0); e != 0 {
+	if _, _, e := syscall.RawSyscall6(syscall.SYS_TIMERFD_SETTIME, t.fd, 0, uintptr(unsafe.Pointer(&setting)), 0, 0, 0); e != 0 {
 		return fmt.Errorf("set a timer: %w", e)
 	}
 	var expired [8]byte
-	_, err := c.file.Read(expired[:])
+	_, err := t.file.Read(expired[:])
 	return err
 }

@@ -33,82 +33,82 @@ func NewWorkQueue(slots int) *WorkQueue {
 }
 
 // Do queues a job and blocks until it finishes.
-func (s *WorkQueue) Do(work time.Duration) {
+func (q *WorkQueue) Do(work time.Duration) {
 	j := &job{remaining: work.Seconds(), done: make(chan struct{})}
-	s.mu.Lock()
+	q.mu.Lock()
 	now := time.Now()
-	s.advance(now)
-	if len(s.running) < s.slots {
+	q.advance(now)
+	if len(q.running) < q.slots {
 		j.runningSince = now
-		s.running = append(s.running, j)
+		q.running = append(q.running, j)
 	} else {
-		s.waiting = append(s.waiting, j)
+		q.waiting = append(q.waiting, j)
 	}
-	s.resetTimer(now)
-	s.mu.Unlock()
+	q.resetTimer(now)
+	q.mu.Unlock()
 	<-j.done
 }
 
 // SetSlowness sets the factor by which work is stretched, including the rest of running jobs.
-func (s *WorkQueue) SetSlowness(by float64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (q *WorkQueue) SetSlowness(by float64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	now := time.Now()
-	s.advance(now)
-	for _, j := range s.running {
-		j.remaining -= now.Sub(j.runningSince).Seconds() / s.slowness
+	q.advance(now)
+	for _, j := range q.running {
+		j.remaining -= now.Sub(j.runningSince).Seconds() / q.slowness
 		j.runningSince = now
 	}
-	s.slowness = by
-	s.resetTimer(now)
+	q.slowness = by
+	q.resetTimer(now)
 }
 
 // Load returns the number of running and waiting jobs.
-func (s *WorkQueue) Load() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.running) + len(s.waiting)
+func (q *WorkQueue) Load() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.running) + len(q.waiting)
 }
 
-func (s *WorkQueue) tick() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (q *WorkQueue) tick() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	now := time.Now()
-	s.advance(now)
-	s.resetTimer(now)
+	q.advance(now)
+	q.resetTimer(now)
 }
 
 // advance completes the jobs due by now. A waiting job starts at its predecessor's exact end time.
-func (s *WorkQueue) advance(now time.Time) {
+func (q *WorkQueue) advance(now time.Time) {
 	for {
-		i, at := s.nextToFinish()
+		i, at := q.nextToFinish()
 		if i < 0 || at.After(now) {
 			return
 		}
-		close(s.running[i].done)
-		if len(s.waiting) == 0 {
-			s.running = slices.Delete(s.running, i, i+1)
+		close(q.running[i].done)
+		if len(q.waiting) == 0 {
+			q.running = slices.Delete(q.running, i, i+1)
 			continue
 		}
-		s.waiting[0].runningSince = at
-		s.running[i] = s.waiting[0]
-		s.waiting = slices.Delete(s.waiting, 0, 1)
+		q.waiting[0].runningSince = at
+		q.running[i] = q.waiting[0]
+		q.waiting = slices.Delete(q.waiting, 0, 1)
 	}
 }
 
 // nextToFinish returns the index and end time of the running job that ends first, or -1.
-func (s *WorkQueue) nextToFinish() (first int, at time.Time) {
+func (q *WorkQueue) nextToFinish() (first int, at time.Time) {
 	first = -1
-	for i, j := range s.running {
-		if end := j.runningSince.Add(time.Duration(j.remaining * s.slowness * 1e9)); first < 0 || end.Before(at) {
+	for i, j := range q.running {
+		if end := j.runningSince.Add(time.Duration(j.remaining * q.slowness * 1e9)); first < 0 || end.Before(at) {
 			first, at = i, end
 		}
 	}
 	return first, at
 }
 
-func (s *WorkQueue) resetTimer(now time.Time) {
-	if _, at := s.nextToFinish(); !at.IsZero() {
-		s.timer.Reset(at.Sub(now))
+func (q *WorkQueue) resetTimer(now time.Time) {
+	if _, at := q.nextToFinish(); !at.IsZero() {
+		q.timer.Reset(at.Sub(now))
 	}
 }

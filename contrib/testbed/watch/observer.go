@@ -65,29 +65,29 @@ type observer struct {
 }
 
 // pollLoop polls the agent periodically and counts the events between from and to.
-func (e *observer) pollLoop(ctx context.Context, from, to time.Time, every time.Duration) error {
+func (o *observer) pollLoop(ctx context.Context, from, to time.Time, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		v, err := e.fetchView(ctx)
+		v, err := o.fetchView(ctx)
 		now := time.Now() // also for a failed poll
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil:
-			e.result.FailedPolls++
+			o.result.FailedPolls++
 		default:
-			if err := e.recordView(v); err != nil {
+			if err := o.recordView(v); err != nil {
 				return err
 			}
-			if !e.measuring && !now.Before(from) {
-				if err := e.startMeasuring(ctx, v); err != nil {
+			if !o.measuring && !now.Before(from) {
+				if err := o.startMeasuring(ctx, v); err != nil {
 					return err
 				}
 			}
 		}
 		if now.After(to) {
-			return e.finishMeasuring(ctx)
+			return o.finishMeasuring(ctx)
 		}
 		select {
 		case <-tick.C:
@@ -98,31 +98,31 @@ func (e *observer) pollLoop(ctx context.Context, from, to time.Time, every time.
 }
 
 // recordView updates the counts from one poll.
-func (e *observer) recordView(v view) error {
+func (o *observer) recordView(v view) error {
 	listed := 0
 	for _, r := range v.Rows {
 		if r.Self {
 			continue // an agent reports its own send delay only in its beats
 		}
 		listed++
-		s := e.peers[r.ID]
+		s := o.peers[r.ID]
 		if s == nil {
 			s = &silenceTracker{}
-			e.peers[r.ID] = s
+			o.peers[r.ID] = s
 		}
 		n := s.observe(v.Now, seconds(r.Host.Age), seconds(r.Host.Interval))
-		if e.measuring {
-			e.result.MaxSendDelay = max(e.result.MaxSendDelay, seconds(r.Host.SendLate))
-			e.observedBeats += boolToInt(n.newBeat)
-			e.result.Alarms += boolToInt(n.alarm)
-			e.result.UncertainAlarms += boolToInt(n.uncertain)
+		if o.measuring {
+			o.result.MaxSendDelay = max(o.result.MaxSendDelay, seconds(r.Host.SendLate))
+			o.observedBeats += boolToInt(n.newBeat)
+			o.result.Alarms += boolToInt(n.alarm)
+			o.result.UncertainAlarms += boolToInt(n.uncertain)
 		}
 	}
-	if e.measuring {
-		e.result.BeatsDue, e.result.BeatsReceived = v.Beats.Sent-e.baseline.Sent, v.Beats.acceptedFromPeers()-e.baseline.acceptedFromPeers()
+	if o.measuring {
+		o.result.BeatsDue, o.result.BeatsReceived = v.Beats.Sent-o.baseline.Sent, v.Beats.acceptedFromPeers()-o.baseline.acceptedFromPeers()
 	}
-	if listed != e.nodes-1 || len(e.peers) != listed {
-		return fmt.Errorf("%s lists %d other nodes, and %d over the whole run: want %d", e.addr, listed, len(e.peers), e.nodes-1)
+	if listed != o.nodes-1 || len(o.peers) != listed {
+		return fmt.Errorf("%s lists %d other nodes, and %d over the whole run: want %d", o.addr, listed, len(o.peers), o.nodes-1)
 	}
 	return nil
 }
@@ -135,28 +135,28 @@ func boolToInt(b bool) int {
 }
 
 // startMeasuring ends the warm-up and records the baseline counters.
-func (e *observer) startMeasuring(ctx context.Context, v view) error {
-	dropped, err := e.fetchDroppedCount(ctx)
-	e.measuring, e.baseline = true, v.Beats
-	e.result = Result{Dropped: -dropped}
+func (o *observer) startMeasuring(ctx context.Context, v view) error {
+	dropped, err := o.fetchDroppedCount(ctx)
+	o.measuring, o.baseline = true, v.Beats
+	o.result = Result{Dropped: -dropped}
 	return err
 }
 
-func (e *observer) finishMeasuring(ctx context.Context) error {
-	dropped, err := e.fetchDroppedCount(ctx)
-	if err == nil && !e.measuring {
-		err = fmt.Errorf("%s responded to no poll during the measurement", e.addr)
+func (o *observer) finishMeasuring(ctx context.Context) error {
+	dropped, err := o.fetchDroppedCount(ctx)
+	if err == nil && !o.measuring {
+		err = fmt.Errorf("%s responded to no poll during the measurement", o.addr)
 	}
-	e.result.Dropped += dropped
-	e.result.Pairs = e.nodes - 1
-	e.result.BeatsDue *= e.nodes - 1 // every other node should receive each beat
-	e.result.UnobservedBeats = max(0, e.result.BeatsReceived-e.observedBeats)
+	o.result.Dropped += dropped
+	o.result.Pairs = o.nodes - 1
+	o.result.BeatsDue *= o.nodes - 1 // every other node should receive each beat
+	o.result.UnobservedBeats = max(0, o.result.BeatsReceived-o.observedBeats)
 	return err
 }
 
 // fetchDroppedCount returns how often byAge has dropped a candidate.
-func (e *observer) fetchDroppedCount(ctx context.Context) (int, error) {
-	body, err := e.get(ctx, "/backhand/metrics")
+func (o *observer) fetchDroppedCount(ctx context.Context) (int, error) {
+	body, err := o.get(ctx, "/backhand/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -164,8 +164,8 @@ func (e *observer) fetchDroppedCount(ctx context.Context) (int, error) {
 	return int(n), err
 }
 
-func (e *observer) fetchView(ctx context.Context) (v view, err error) {
-	body, err := e.get(ctx, "/backhand/view.json")
+func (o *observer) fetchView(ctx context.Context) (v view, err error) {
+	body, err := o.get(ctx, "/backhand/view.json")
 	if err == nil {
 		err = json.Unmarshal(body, &v)
 	}
@@ -173,38 +173,38 @@ func (e *observer) fetchView(ctx context.Context) (v view, err error) {
 }
 
 // get returns the response body. A status other than 200 is an error.
-func (e *observer) get(ctx context.Context, target string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+e.addr+target, nil)
+func (o *observer) get(ctx context.Context, target string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+o.addr+target, nil)
 	if err != nil {
 		return nil, err
 	}
-	res, err := e.client.Do(req)
+	res, err := o.client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("http://%s%s: %s: %.300q", e.addr, target, res.Status, body)
+		err = fmt.Errorf("http://%s%s: %s: %.300q", o.addr, target, res.Status, body)
 	}
 	return body, err
 }
 
 // waitReady waits until the agent sees all nodes as candidates and serves requests.
-func (e *observer) waitReady(ctx context.Context) error {
+func (o *observer) waitReady(ctx context.Context) error {
 	for {
-		v, err := e.fetchView(ctx)
+		v, err := o.fetchView(ctx)
 		serve := 0
 		for _, r := range v.Rows {
 			serve += boolToInt(r.Candidate)
 		}
-		if err == nil && serve == e.nodes {
-			if _, err = e.get(ctx, "/ready"); err == nil {
+		if err == nil && serve == o.nodes {
+			if _, err = o.get(ctx, "/ready"); err == nil {
 				return nil
 			}
 		}
 		if wait.Sleep(ctx, readyPollInterval) != nil {
-			return fmt.Errorf("%s is not ready: it sees %d serving nodes, want %d (%v)", e.addr, serve, e.nodes, err)
+			return fmt.Errorf("%s is not ready: it sees %d serving nodes, want %d (%v)", o.addr, serve, o.nodes, err)
 		}
 	}
 }

@@ -22,10 +22,10 @@ const (
 )
 
 // sendRequests sends requests periodically until to, and records those sent at or after from.
-func (v *requester) sendRequests(ctx context.Context, from, to time.Time, every time.Duration) {
+func (r *requester) sendRequests(ctx context.Context, from, to time.Time, every time.Duration) {
 	request := fmt.Appendf(nil, "GET /work HTTP/1.1\r\nHost: www.example.com\r\nX-Work: %d\r\n\r\n", requestWork.Microseconds())
 	var wait sync.WaitGroup
-	defer v.pool.Close()
+	defer r.pool.Close()
 	defer wait.Wait()
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -33,12 +33,12 @@ func (v *requester) sendRequests(ctx context.Context, from, to time.Time, every 
 		measured := !now.Before(from)
 		wait.Go(func() {
 			began := time.Now()
-			a, err := v.pool.Do(request, responseTimeout)
+			a, err := r.pool.Do(request, responseTimeout)
 			if err == nil && a.Status() != 200 {
 				err = fmt.Errorf("%q %q", a.Header, a.Body)
 			}
 			if measured {
-				v.recordResult(time.Since(began), began.Sub(from), err)
+				r.recordResult(time.Since(began), began.Sub(from), err)
 			}
 		})
 		select {
@@ -49,16 +49,16 @@ func (v *requester) sendRequests(ctx context.Context, from, to time.Time, every 
 	}
 }
 
-func (v *requester) recordResult(latency, at time.Duration, err error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.result.Requests++
+func (r *requester) recordResult(latency, at time.Duration, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.result.Requests++
 	if err == nil {
-		v.result.Slowest = max(v.result.Slowest, latency)
+		r.result.Slowest = max(r.result.Slowest, latency)
 		return
 	}
-	v.result.Failed++
-	if v.result.FirstError == "" {
-		v.result.FirstError = fmt.Sprintf("%s, %v after the start: %v", v.pool.Addr, at.Round(time.Millisecond), err)
+	r.result.Failed++
+	if r.result.FirstError == "" {
+		r.result.FirstError = fmt.Sprintf("%s, %v after the start: %v", r.pool.Addr, at.Round(time.Millisecond), err)
 	}
 }

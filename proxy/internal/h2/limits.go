@@ -53,7 +53,7 @@ type connError struct {
 	text   string
 }
 
-func (f *connError) Error() string { return reasonNames[f.reason] + ": " + f.text }
+func (e *connError) Error() string { return reasonNames[e.reason] + ": " + e.text }
 
 func newProtocolError(text string) *connError { return &connError{protocolError, badProtocol, text} }
 

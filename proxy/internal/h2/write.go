@@ -25,11 +25,11 @@ type writeState struct {
 	lastProgress time.Time
 }
 
-func (o *writeState) queuedBytes() int {
-	if o.writeBuf == nil {
+func (w *writeState) queuedBytes() int {
+	if w.writeBuf == nil {
 		return 0
 	}
-	return o.writeBuf.Len()
+	return w.writeBuf.Len()
 }
 
 // queueControlFrame queues a frame that is not part of a response.

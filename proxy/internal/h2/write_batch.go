@@ -20,25 +20,25 @@ const (
 )
 
 // add adds c to the batch. The caller must not hold any connection's mutex.
-func (d *writeBatch) add(c *Conn) {
-	d.mu.Lock()
-	d.conns[d.n] = c
-	d.n++
-	mustSend := d.n == maxBatchConns
-	if d.n == 1 {
-		d.mu.Unlock()
+func (b *writeBatch) add(c *Conn) {
+	b.mu.Lock()
+	b.conns[b.n] = c
+	b.n++
+	mustSend := b.n == maxBatchConns
+	if b.n == 1 {
+		b.mu.Unlock()
 		runtime.Gosched()
-		d.mu.Lock()
-		mustSend = d.conns[0] == c
+		b.mu.Lock()
+		mustSend = b.conns[0] == c
 	}
 	if !mustSend {
-		d.mu.Unlock()
+		b.mu.Unlock()
 		return
 	}
-	conns, n := d.conns, d.n
-	clear(d.conns[:n])
-	d.n = 0
-	d.mu.Unlock()
+	conns, n := b.conns, b.n
+	clear(b.conns[:n])
+	b.n = 0
+	b.mu.Unlock()
 	for _, c := range conns[:n] {
 		c.sendBatched()
 	}

@@ -29,24 +29,24 @@ func splitWords(line, ends, escaped string) (words []string, _ string) {
 // blockStack holds the blocks that are open during parsing, outermost first.
 type blockStack []*directive
 
-func (t *blockStack) add(d *directive, opens bool) error {
-	in := (*t)[len(*t)-1]
+func (s *blockStack) add(d *directive, opens bool) error {
+	in := (*s)[len(*s)-1]
 	if in.children = append(in.children, d); opens {
-		*t = append(*t, d)
+		*s = append(*s, d)
 	}
-	if len(*t) > maxNestingDepth {
+	if len(*s) > maxNestingDepth {
 		return fmt.Errorf("%s:%d: blocks are nested more than %d deep: close some",
 			d.file, d.line, maxNestingDepth)
 	}
 	return nil
 }
 
-func (t blockStack) finish() ([]*directive, error) {
-	if d := t[len(t)-1]; len(t) > 1 {
+func (s blockStack) finish() ([]*directive, error) {
+	if d := s[len(s)-1]; len(s) > 1 {
 		return nil, fmt.Errorf("%s:%d: %s is never closed: add the closing tag or brace",
 			d.file, d.line, d.text)
 	}
-	return t[0].children, nil
+	return s[0].children, nil
 }
 
 func parseApache(file, text string) ([]*directive, error) {

@@ -154,8 +154,8 @@ var haproxyReasons = []unsupportedReason{
 }
 
 // lookupReason returns the reason for d from the dialect's table, or "".
-func (l dialect) lookupReason(d *directive) string {
-	for _, r := range l.reasons {
+func (dl dialect) lookupReason(d *directive) string {
+	for _, r := range dl.reasons {
 		if d.matches(r.patterns) {
 			return r.text
 		}

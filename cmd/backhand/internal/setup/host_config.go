@@ -45,7 +45,7 @@ type healthCheck struct {
 
 // HTTPSFarm returns the name of the farm for HTTPS requests. With a farm for each scheme, the web
 // server's own virtual hosts, redirects and TLS variables keep working.
-func (w hostConfig) HTTPSFarm() string { return w.Farm + "-https" }
+func (c hostConfig) HTTPSFarm() string { return c.Farm + "-https" }
 
 var configTemplate = template.Must(template.New("").Funcs(template.FuncMap{"toml": tomlValue}).Parse(
 	`# Written by 'backhand setup'. After editing, run 'backhand check' and 'backhand reload'.
@@ -149,9 +149,9 @@ func tomlValue(v any) (string, error) {
 }
 
 // TOML returns the contents of the configuration file.
-func (w hostConfig) TOML() string {
+func (c hostConfig) TOML() string {
 	var b strings.Builder
-	_ = configTemplate.Execute(&b, w) // writing to a strings.Builder cannot fail
+	_ = configTemplate.Execute(&b, c) // writing to a strings.Builder cannot fail
 	return b.String()
 }
 
