@@ -42,7 +42,7 @@ func Start(name string, cmd *exec.Cmd, outputPath string) (*Process, error) {
 func (p *Process) CheckRunning() error {
 	select {
 	case <-p.Exited:
-		return fmt.Errorf("%s exited (%v): %s", p.name, p.Cmd.ProcessState, p.OutputTail())
+		return fmt.Errorf("%s exited: %v: %s", p.name, p.Cmd.ProcessState, p.OutputTail())
 	default:
 		return nil
 	}

@@ -21,7 +21,7 @@ func TestCheckRunning(t *testing.T) {
 	}
 	stdin.Close()
 	<-p.Exited
-	const want = "shell exited (exit status 3): out\nerr"
+	const want = "shell exited: exit status 3: out\nerr"
 	if err := p.CheckRunning(); err == nil || err.Error() != want {
 		t.Errorf("got %v, want %q", err, want)
 	}
