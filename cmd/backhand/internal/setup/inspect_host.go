@@ -60,7 +60,7 @@ func guessAddress(all []interfaceAddress) (best interfaceAddress, ok bool) {
 	return best, ok
 }
 
-// findPortOwner returns the name of the program that uses a local TCP port, or "" if the port is free.
+// findPortOwner returns the name of the program that uses a local TCP port, or "" if it is free.
 func findPortOwner(at netip.AddrPort) string {
 	if all := doctor.TCPHolders(at.Port()); len(all) > 0 {
 		name, _, _ := strings.Cut(all[0], " (pid")

@@ -79,7 +79,7 @@ func describeCheck(c healthCheck) string {
 		"edit check in [[serve]]."
 }
 
-// findCheck returns a check that the origin passes, or the zero healthCheck. If the web server has named
+// findCheck returns a check that the origin passes, or the zero value. If the web server has named
 // sites, it tries only those, because the default site is then rarely the application.
 func findCheck(ctx context.Context, origin sampler.OriginConfig, sites []string) healthCheck {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
