@@ -43,15 +43,16 @@ var arrows = map[string]string{
 		"proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/hang proxy/route proxy/internal/router",
+		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/route proxy/internal/router",
 	"proxy/h1": "",
 
 	// The router knows neither connections nor the exchange.
 	"proxy/route":           "candidacy gossip/node proxy/internal/errorpage proxy/internal/filter/* proxy/internal/hop",
 	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop",
 
-	"proxy/internal/h2":      "proxy/h1 proxy/internal/socket",
-	"proxy/internal/h3":      "proxy/h1 proxy/internal/h2 proxy/internal/socket",
+	"proxy/internal/h2":      "proxy/internal/stream proxy/h1 proxy/internal/socket",
+	"proxy/internal/h3":      "proxy/h1 proxy/internal/stream proxy/internal/socket",
+	"proxy/internal/stream":  "proxy/h1",
 	"proxy/internal/pool":    "gossip/node proxy/internal/socket",
 	"proxy/internal/rfc7239": "",
 	"proxy/internal/socket":  "",
@@ -138,8 +139,9 @@ var arrows = map[string]string{
 		"proxy status status/athena",
 
 	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
-	"cmd/backhand/internal/convert":  "agent/config candidacy gossip/node",
-	"cmd/backhand/internal/setup":    "gossip/doctor",
+	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node",
+	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent/config candidacy gossip/doctor gossip/node gossip/sampler gossip/wire status",
+	"cmd/backhand/internal/webconf":  "",
 
 	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
 }

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/proxy/internal/h2"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/stream"
 )
 
 // trackedConn is a client connection from accept until it is no longer served. Except for the
@@ -280,7 +280,7 @@ type connLimiter struct {
 	stuck      atomic.Bool  // slotWaitTimeout passed, and no connection has ended since
 	totalWaits atomic.Int64
 	servers    sync.Map // the set of accepting *Server
-	streams    h2.Budget
+	streams    stream.Budget
 
 	mu        sync.Mutex
 	freed     chan struct{} // closed when a connection ends; nil without waiters

@@ -93,10 +93,8 @@ func watchTop(ctx context.Context, c *cli.Context, client *agent.Client, q agent
 		if err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if sleepContext(ctx, topRefreshInterval) != nil {
 			return nil
-		case <-time.After(topRefreshInterval):
 		}
 	}
 }

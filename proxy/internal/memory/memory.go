@@ -1,6 +1,6 @@
 // Package memory divides the agent's memory among the optional features.
 //
-// The shares add up to 1/4 of the memory. With the 3/8 of HTTP/2 streams (see h2.Budget), that is
+// The shares add up to 1/4 of the memory. With the 3/8 of HTTP/2 streams (see stream.Budget), that is
 // the 5/8 that the garbage collector targets. The connection limit follows the measured heap, so
 // connections use the memory that the features leave.
 package memory

@@ -16,8 +16,6 @@ type Finding struct {
 }
 
 // Findings collects the errors and warnings for one document.
-//
-// Its exported names must not change: apidiff sees them through config.Option.
 type Findings struct {
 	files    []sourceFile // the main file, then the included ones
 	lastLine int
