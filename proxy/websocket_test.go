@@ -25,15 +25,15 @@ import (
 
 // talker is one end of a WebSocket connection. It abstracts over the coder and gorilla libraries.
 type talker interface {
-	// say sends one message, split into the given number of fragments.
-	say(text bool, message []byte, fragments int) error
-	hear() (text bool, message []byte, err error)
-	// bye sends a close frame, which starts or completes the closing handshake.
-	bye(code int, reason string) error
-	// The closed method extracts the peer's close code and reason from an error that the hear
-	// method returned.
+	// writeMessage sends one message, split into the given number of fragments.
+	writeMessage(text bool, message []byte, fragments int) error
+	readMessage() (text bool, message []byte, err error)
+	// writeClose sends a close frame, which starts or completes the closing handshake.
+	writeClose(code int, reason string) error
+	// closed extracts the peer's close code and reason from an error that readMessage
+	// returned.
 	closed(err error) (code int, reason string)
-	cut()
+	abort()
 }
 
 type coderTalker struct {
@@ -41,7 +41,7 @@ type coderTalker struct {
 	c   *coder.Conn
 }
 
-func (t *coderTalker) say(text bool, message []byte, fragments int) error {
+func (t *coderTalker) writeMessage(text bool, message []byte, fragments int) error {
 	kind := coder.MessageBinary
 	if text {
 		kind = coder.MessageText
@@ -53,15 +53,15 @@ func (t *coderTalker) say(text bool, message []byte, fragments int) error {
 	return inFragments(w, message, fragments)
 }
 
-func (t *coderTalker) hear() (bool, []byte, error) {
+func (t *coderTalker) readMessage() (bool, []byte, error) {
 	kind, b, err := t.c.Read(t.ctx)
 	return kind == coder.MessageText, b, err
 }
 
-func (t *coderTalker) bye(code int, reason string) error {
+func (t *coderTalker) writeClose(code int, reason string) error {
 	return t.c.Close(coder.StatusCode(code), reason)
 }
-func (t *coderTalker) cut() { _ = t.c.CloseNow() }
+func (t *coderTalker) abort() { _ = t.c.CloseNow() }
 
 func (t *coderTalker) closed(err error) (int, string) {
 	e, ok := errors.AsType[coder.CloseError](err)
@@ -73,7 +73,7 @@ func (t *coderTalker) closed(err error) (int, string) {
 
 type gorillaTalker struct{ c *gorilla.Conn }
 
-func (t *gorillaTalker) say(text bool, message []byte, fragments int) error {
+func (t *gorillaTalker) writeMessage(text bool, message []byte, fragments int) error {
 	kind := gorilla.BinaryMessage
 	if text {
 		kind = gorilla.TextMessage
@@ -85,15 +85,15 @@ func (t *gorillaTalker) say(text bool, message []byte, fragments int) error {
 	return inFragments(w, message, fragments)
 }
 
-func (t *gorillaTalker) hear() (bool, []byte, error) {
+func (t *gorillaTalker) readMessage() (bool, []byte, error) {
 	kind, b, err := t.c.ReadMessage()
 	return kind == gorilla.TextMessage, b, err
 }
 
-func (t *gorillaTalker) bye(code int, reason string) error {
+func (t *gorillaTalker) writeClose(code int, reason string) error {
 	return t.c.WriteControl(gorilla.CloseMessage, gorilla.FormatCloseMessage(code, reason), time.Now().Add(patience))
 }
-func (t *gorillaTalker) cut() { _ = t.c.Close() }
+func (t *gorillaTalker) abort() { _ = t.c.Close() }
 
 func (t *gorillaTalker) closed(err error) (int, string) {
 	e, ok := errors.AsType[*gorilla.CloseError](err)
@@ -144,13 +144,13 @@ var servers = map[string]func(t *testing.T) http.HandlerFunc{
 }
 
 func echoAll(t talker) {
-	defer t.cut()
+	defer t.abort()
 	for {
-		text, b, err := t.hear()
+		text, b, err := t.readMessage()
 		if err != nil {
 			return // both libraries have already replied to the close frame
 		}
-		if t.say(text, b, 3) != nil {
+		if t.writeMessage(text, b, 3) != nil {
 			return
 		}
 	}
@@ -219,10 +219,10 @@ func TestWebSocket(t *testing.T) {
 						message[i] = 'a' + byte(random.IntN(26))
 					}
 					text := i%2 == 0
-					if err := c.say(text, message, 1+i); err != nil {
+					if err := c.writeMessage(text, message, 1+i); err != nil {
 						t.Fatalf("sending %d bytes: %v", size, err)
 					}
-					gotText, got, err := c.hear()
+					gotText, got, err := c.readMessage()
 					if err != nil || gotText != text || !bytes.Equal(got, message) {
 						t.Fatalf("sent %d bytes, text %v; got %d bytes, text %v, %v", size, text, len(got), gotText, err)
 					}
@@ -239,16 +239,16 @@ func TestWebSocket(t *testing.T) {
 func sayGoodbye(t *testing.T, c talker) {
 	t.Helper()
 	if g, ok := c.(*gorillaTalker); ok {
-		if err := g.bye(4001, "that was all"); err != nil {
+		if err := g.writeClose(4001, "that was all"); err != nil {
 			t.Fatal(err)
 		}
-		_, _, err := g.hear()
+		_, _, err := g.readMessage()
 		if code, reason := g.closed(err); code != 4001 {
 			t.Errorf("got close reply %d %q, want 4001", code, reason)
 		}
 		return
 	}
-	if err := c.bye(4001, "that was all"); err != nil { // waits for the reply
+	if err := c.writeClose(4001, "that was all"); err != nil { // waits for the reply
 		t.Errorf("the closing handshake failed: %v", err)
 	}
 }
@@ -272,18 +272,18 @@ func TestWebSocketEndsWithTheOrigin(t *testing.T) {
 				_ = c.Close(4002, "the origin has enough")
 			}))
 			c := dial(t, front)
-			if err := c.say(true, []byte("bye"), 1); err != nil {
+			if err := c.writeMessage(true, []byte("bye"), 1); err != nil {
 				t.Fatal(err)
 			}
-			_, _, err := c.hear()
+			_, _, err := c.readMessage()
 			if code, reason := c.closed(err); code != 4002 || reason != "the origin has enough" {
 				t.Errorf("got close frame %d %q, want 4002", code, reason)
 			}
 			c = dial(t, front)
-			if err := c.say(true, []byte("cut"), 1); err != nil {
+			if err := c.writeMessage(true, []byte("cut"), 1); err != nil {
 				t.Fatal(err)
 			}
-			if _, b, err := c.hear(); err == nil {
+			if _, b, err := c.readMessage(); err == nil {
 				t.Errorf("got %q after the origin closed, want an error", b)
 			}
 		})
@@ -317,11 +317,11 @@ func TestManyWebSockets(t *testing.T) {
 		all.Go(func() {
 			for j := range 100 {
 				message := strings.Repeat(fmt.Sprintf("%d of %d;", j, i), 1+j*j%97)
-				if err := c.say(true, []byte(message), 2); err != nil {
+				if err := c.writeMessage(true, []byte(message), 2); err != nil {
 					t.Error(err)
 					return
 				}
-				if _, got, err := c.hear(); string(got) != message {
+				if _, got, err := c.readMessage(); string(got) != message {
 					t.Errorf("%q came back for %q, %v", got, message, err)
 					return
 				}
@@ -370,11 +370,11 @@ func TestWebSocketFramesAfter101(t *testing.T) {
 			}))
 			c := dial(t, front)
 			for _, want := range []string{"hello", "a message in parts", long} {
-				if _, got, err := c.hear(); string(got) != want || err != nil {
+				if _, got, err := c.readMessage(); string(got) != want || err != nil {
 					t.Fatalf("got %q, %v; want %q", got, err, want)
 				}
 			}
-			c.cut()
+			c.abort()
 		})
 	}
 }

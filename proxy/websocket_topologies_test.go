@@ -83,10 +83,10 @@ func talkAndLeave(t *testing.T, c talker) {
 	for _, size := range []int{0, 5, 70_000, 1 << 20} {
 		for _, fragments := range []int{1, 7} {
 			message := strings.Repeat("abcdefg", size/7+1)[:size]
-			if err := c.say(true, []byte(message), fragments); err != nil {
+			if err := c.writeMessage(true, []byte(message), fragments); err != nil {
 				t.Fatal(err)
 			}
-			if text, got, err := c.hear(); err != nil || !text || string(got) != message {
+			if text, got, err := c.readMessage(); err != nil || !text || string(got) != message {
 				t.Fatalf("of %d bytes in %d fragments %d came back, %v", size, fragments, len(got), err)
 			}
 		}
