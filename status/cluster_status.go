@@ -98,7 +98,8 @@ func (cs *clusterStatus) computeUtilization() *clusterStatus {
 
 // hasFailedRequests reports whether any client has recently gone without a proper response.
 func (cs *clusterStatus) hasFailedRequests() bool {
-	return cs.errorRate > 0 || cs.abandonedRate > 0
+	return cs.errorRate > 0 || cs.abandonedRate > 0 ||
+		slices.ContainsFunc(cs.farms, func(f *farmStatus) bool { return f.traffic.Hanging > 0 })
 }
 
 type farmSet map[string]*farmStatus

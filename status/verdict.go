@@ -137,7 +137,11 @@ func (cs *clusterStatus) causes() []trackedCause {
 // verdict summarizes causes, which must be sorted worst first.
 func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	v := Verdict{Text: "Healthy", Since: cs.now, Causes: make([]Cause, 0, len(causes))}
-	for _, c := range causes {
+	for i, c := range causes {
+		// A cause that faded through a lower level has ended twice.
+		if !c.Until.IsZero() && slices.ContainsFunc(causes[:i], func(o trackedCause) bool { return o.causeKey == c.causeKey }) {
+			continue
+		}
 		c.Since, c.Until = toWallClock(c.Since, cs.now), toWallClock(c.Until, cs.now)
 		v.Causes = append(v.Causes, c.Cause)
 	}

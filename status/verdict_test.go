@@ -110,6 +110,27 @@ func TestLearnedCapacityWarnsOnlyAboutWork(t *testing.T) {
 	}
 }
 
+func TestFadingErrorsAreListedOnce(t *testing.T) {
+	s := newStage(3)
+	for _, errors := range []float64{30, 0.2, 0} {
+		s.clients("lb", "web", 60, errors, time.Millisecond)
+		s.play(3)
+	}
+	if c := s.view().Verdict.Causes; len(c) != 1 || c[0].Level != LevelErrors {
+		t.Errorf("got the causes %+v", c)
+	}
+}
+
+func TestHangingPagesCountByTheirShare(t *testing.T) {
+	s := newStage(3).play(5)
+	for pages, want := range map[uint32]Level{5: LevelWell, 7: LevelErrors} {
+		s.clients("lb", "web", 60, 0, time.Millisecond).Hanging = pages
+		if v := s.view(); v.Verdict.Level != want || !v.ErrorFree.IsZero() {
+			t.Errorf("%d pages: %s, no errors since %v", pages, verdictSummary(v), v.ErrorFree)
+		}
+	}
+}
+
 func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
 	s := newStage(3).play(5)
 	s.clients("lb", "web", 60, 30, time.Millisecond)
