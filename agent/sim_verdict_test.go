@@ -245,6 +245,9 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 			s.startCrowd(visitors)
 			s.startCrowd(crowd{3, 200 * time.Millisecond, time.Minute, "*/*", oneOf("/static/app.js")})
 			time.Sleep(10 * time.Second)
+			for _, path := range []string{"/wiki/export", "/wiki/export?wait=8s"} { // must not excuse other paths
+				s.visitor.get(s.entrances()[0], path)
+			}
 			s.setAllApps(hangingRelease)
 			for range 2 {
 				time.Sleep(25 * time.Second)

@@ -22,13 +22,12 @@ func (h *Handler) HangingPages() map[string]int { return h.hangs.Waiting() }
 // recordUsualWait adds a response to the history with which long waits are compared. It must
 // precede c.recordWait.
 func (x *exchange) recordUsualWait(c *requestClass, wait time.Duration) {
-	c.hang.RecordResponse()
-	isNew := c.worstWait() == 0 && c.meanDuration.Load() == 0
-	if !isNew && wait < hang.MinWait {
-		return
+	if c.hang.RecordResponse(); wait >= hang.MinWait {
+		c.hang.RecordSlowResponse(x.uptime(), wait)
 	}
-	c.hang.RecordSlowResponse(x.uptime(), wait)
-	x.h.hangs.RecordInDirectory(x.uptime(), x.directoryKey(), wait)
+	if c.worstWait() == 0 && c.meanDuration.Load() == 0 {
+		x.h.hangs.RecordInDirectory(x.uptime(), x.directoryKey(), wait)
+	}
 }
 
 var hangSeed = maphash.MakeSeed()

@@ -156,8 +156,8 @@ type pastDeparture struct {
 	client Client
 }
 
-// RecordInDirectory adds a response that is slow or the first of its class. key is a hash of the
-// class without the last segment of its path.
+// RecordInDirectory adds the first response of a class. key is a hash of the class
+// without the last segment of its path.
 func (h *Detector) RecordInDirectory(now int32, key uint32, wait time.Duration) {
 	dir := &h.directories[uint8(key)]
 	if dir.key.Load() != key {
@@ -174,7 +174,7 @@ func (h *Detector) Record(now int32, c *Class, d Departure) bool {
 	// A path whose clients keep leaving, such as a long poll, must not speak for its directory.
 	if dir := &h.directories[uint8(d.Directory)]; dir.key.Load() == d.Directory && c.departures.Load() <= maxRareDepartures {
 		score, _ := dir.addDeparture(now)
-		if isLongest := d.Wait > dir.slowest(now); score >= hangScore && isLongest {
+		if isLongest := d.Wait > max(dir.slowest(now), c.slowest(now)); score >= hangScore && isLongest {
 			isUnusual = true
 			dir.hangsUntil.Store(now + hangMemory)
 		} else if d.ClassUsual == 0 && score < hangScore {
