@@ -66,6 +66,8 @@ type classHistory struct {
 	// moves those into the decaying sums.
 	newCount, newSums     atomic.Uint64
 	count, sum, sumSquare float64
+
+	newRoots atomic.Uint64 // the square roots of the same times; see relativeTime
 }
 
 // StartClass is like Start for a request of a known class.
@@ -135,6 +137,7 @@ func (l *Live) Record(now time.Time, s Sample) {
 		t := math.Log((s.Took + timeResolution).Seconds())
 		sum, sumSquare := unpackFloats(h.newSums.Load())
 		h.newSums.Store(packFloats(sum+t, sumSquare+t*t))
+		h.newRoots.Add(uint64(math.Sqrt(float64(s.Took + timeResolution))))
 		h.newCount.Add(1)
 	}
 }

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"cmp"
-	"math"
 	"slices"
 	"time"
 )
@@ -113,58 +111,9 @@ func (f *Farm) aggregateLoad(now time.Time) {
 		f.Level = inFlight / capacity
 	}
 	f.assessLingering(alive)
-	f.setCapacities(now)
+	f.setCapacities(alive, now)
 	f.compareMembers(alive, now)
-}
-
-// setCapacities gives the members the farm's history, and sets their Capacity. A learned capacity
-// may still be a guess, so it counts as at least half of the median, and differs from the median
-// only while the response times agree.
-func (f *Farm) setCapacities(now time.Time) {
-	const memory = 30 * time.Second
-	const tolerance = 1.55 // smaller differences between learned capacities are mostly noise
-	active := 0.0
-	for _, m := range f.Members {
-		active += float64(m.Live.Active()) / f.Share / float64(len(f.Members))
-		f.history = cmp.Or(f.history, m.Live.farm.Load())
-	}
-	if f.history == nil {
-		f.history = new(farmHistory)
-	}
-	h := f.history
-	h.usualActive += (active - h.usualActive) * min(max(now.Sub(h.comparedAt).Seconds(), 0)/memory.Seconds(), 1)
-	assumed := f.assumedCapacity()
-	for _, m := range f.Members {
-		m.Live.farm.Store(h)
-		switch slots, median := m.Slots(), f.LearnedSlots; {
-		case m.Physical != nil && m.Physical.Capacity == 0:
-			m.capacity = assumed * m.Weight()
-		case m.Service == nil || !m.Service.Learned:
-			m.capacity = slots
-		case slots < median*tolerance && median < slots*tolerance,
-			now.Sub(m.Live.refutedAt) < time.Minute:
-			m.capacity = median
-		default:
-			m.capacity = max(slots, median/2)
-		}
-	}
-}
-
-// assumedCapacity returns the capacity of a static server that has none configured: that of the
-// median node or, if no capacity is known at all, the usual load.
-func (f *Farm) assumedCapacity() float64 {
-	const minAssumed = 4
-	fallback := max(minAssumed, f.history.usualActive)
-	announced := lowerMedian(f.Members, func(m *Member) float64 {
-		if m.Physical == nil {
-			return m.Slots()
-		}
-		if m.Physical.Capacity > 0 {
-			fallback = 1 // the configured capacities may be relative to this default
-		}
-		return math.NaN()
-	})
-	return cmp.Or(f.LearnedSlots, announced, fallback)
+	f.cutCapacities(alive)
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

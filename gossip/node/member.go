@@ -72,7 +72,7 @@ func (m *Member) Slots() float64 {
 }
 
 // Capacity returns Slots as balancing uses it, without the differences within the farm that are
-// probably noise or guesses.
+// probably noise or guesses. Unless it is configured, it is lower while the member is slow.
 func (m *Member) Capacity() float64 {
 	if m.capacity > 0 {
 		return m.capacity

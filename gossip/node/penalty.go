@@ -57,6 +57,8 @@ type farmHistory struct {
 	rate        [numClasses]float64       // recent requests per second
 	usualActive float64                   // recent mean of the active requests per member
 	comparedAt  time.Time
+
+	roots [pageClasses]struct{ sum, count float64 } // of recent response times; see relativeTime
 }
 
 // Penalty returns the member's penalty for the next request of the class.
@@ -111,7 +113,12 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 	for _, m := range members {
 		f.capacity += m.Capacity()
 	}
+	keep := func(sent, rounds float64) float64 {
+		return math.Exp(-min(sent/float64(len(members))/rounds, seconds/minMemory))
+	}
+	keepPages := keep(float64(h.sent[allPages].Load()-h.sentBefore[allPages]), relativeTimeRounds)
 	for _, m := range members {
+		m.Live.times.decay(keepPages)
 		m.Live.health.setBaseline(f.mix)
 		m.Live.probeDue.Store(false)
 		for c := Class(0); m.reportedSlowness(f) > slowTolerance && c < allPages; c++ {
@@ -133,7 +140,10 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 		}
 		sent := float64(total - h.sentBefore[c])
 		h.sentBefore[c], h.rate[c] = total, (h.rate[c]*rateMemory+sent)/(rateMemory+seconds)
-		f.compareTimes(c, measured, math.Exp(-min(sent/float64(len(members))/memoryRounds, seconds/minMemory)))
+		if c < pageClasses {
+			f.addRelativeTimes(c, measured, keep(sent, memoryRounds))
+		}
+		f.compareTimes(c, measured, keep(sent, memoryRounds))
 		f.compareResults(c, measured)
 	}
 	for _, m := range members {
@@ -207,7 +217,6 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		}
 	}
 	typical := -lowerMedian(members, func(m classMember) float64 { return -m.sum / m.count })
-	quickerHalf := lowerMedian(members, func(m classMember) float64 { return m.sum / m.count })
 	quickShare := lowerMedian(members, func(m classMember) float64 { return m.quick.badShare() })
 	for _, m := range members {
 		if m.count == 0 {
@@ -215,11 +224,6 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		}
 		m.quickTime.Store(int64(math.Exp(typical)/quickFactor*1e9) - int64(timeResolution))
 		excess, margin := m.sum/m.count-typical, 2*math.Sqrt(squares/degrees/m.count)
-		// See setCapacities. A large member should not be slower, nor a small one quicker.
-		if m.Slots() > f.LearnedSlots && m.sum/m.count-quickerHalf-margin > math.Log(1.2) ||
-			m.Slots() < f.LearnedSlots && -excess-margin > math.Log(1.2) {
-			m.Live.refutedAt = f.history.comparedAt
-		}
 		// Use the reported slowness as far as our own samples allow. It is no evidence if it is
 		// within the typical time of this class, or within the noise of widely varying times.
 		reported := min(m.reportedSlowness(f), 1/(m.Mu()*math.Exp(typical))) / math.Exp(max(squares/degrees-1, 0))

@@ -293,8 +293,21 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 			t.Errorf("%v slots count as %v, want %v", m.Slots(), m.Capacity(), want)
 		}
 	}
-	if f.rounds(30, "/", Completed, 200*time.Millisecond); f.Members[0].Capacity() != 8 {
-		t.Errorf("a large member that falls behind has capacity %v, want the median", f.Members[0].Capacity())
+	f.rounds(30, "/", Completed, 200*time.Millisecond)
+	if got := f.Members[0].Capacity(); got != 8 {
+		t.Errorf("a large member that falls behind has capacity %v, want the median", got)
+	}
+	if f.rounds(200, "/", Completed, 50*time.Millisecond); f.Members[0].Capacity() != 64 {
+		t.Errorf("its capacity is %v when it is quicker than the others, want 64", f.Members[0].Capacity())
+	}
+}
+
+func TestSlowMemberWarmsUpBeforeItsCapacityIsCut(t *testing.T) {
+	f := newTestFarm(2)
+	for _, want := range []float64{4, 4.0 / maxCapacityCut} {
+		if f.rounds(warmUpPages*3/4, "/", Completed, 400*time.Millisecond); f.Members[0].Capacity() != want {
+			t.Errorf("capacity is %v, want %v", f.Members[0].Capacity(), want)
+		}
 	}
 }
 

@@ -1,0 +1,119 @@
+package node
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// capacityTolerance is the factor up to which learned capacities differ mostly by noise.
+	capacityTolerance = 1.55
+	// maxCapacityCut bounds the factor by which slow responses lower a member's capacity.
+	maxCapacityCut = 3
+	// warmUpPages is how many pages a slow member serves, for all fronts together, before its
+	// capacity is cut below the median. A restarted member must be warm when the next one restarts.
+	warmUpPages = 140
+)
+
+// setCapacities gives the members the farm's history, and sets their Capacity. A learned capacity
+// may still be a guess, so it counts as at least half of the median.
+func (f *Farm) setCapacities(alive []*Member, now time.Time) {
+	const memory = 30 * time.Second
+	active := 0.0
+	for _, m := range f.Members {
+		active += float64(m.Live.Active()) / f.Share / float64(len(f.Members))
+		f.history = cmp.Or(f.history, m.Live.farm.Load())
+	}
+	if f.history == nil {
+		f.history = new(farmHistory)
+	}
+	h := f.history
+	h.usualActive += (active - h.usualActive) * min(max(now.Sub(h.comparedAt).Seconds(), 0)/memory.Seconds(), 1)
+	assumed := f.assumedCapacity()
+	f.checkGuesses(alive)
+	for _, m := range f.Members {
+		m.Live.farm.Store(h)
+		switch {
+		case m.Physical != nil && m.Physical.Capacity == 0:
+			m.capacity = assumed * m.Weight()
+		case m.Service == nil || !m.Service.Learned:
+			m.capacity = m.Slots()
+		case m.Live.guessRefuted || f.hasMedianSlots(m):
+			m.capacity = f.LearnedSlots
+		default:
+			m.capacity = max(m.Slots(), f.LearnedSlots/2)
+		}
+	}
+}
+
+// cutCapacities lowers the estimated capacities of members that respond more slowly than the median
+// member. It follows compareMembers, so that a slow member keeps its share for warming up.
+func (f *Farm) cutCapacities(alive []*Member) {
+	typical := lowerMedian(alive, (*Member).plausibleTime)
+	for _, m := range alive {
+		isEstimate := m.Service != nil && m.Service.Learned || m.Physical != nil && m.Physical.Capacity == 0
+		l := m.Live
+		excess, pages := l.times.excessOver(typical), l.newPages/f.Share
+		if l.newPages = 0; excess <= 0 || !isEstimate || f.Weighted { // weights promise fixed shares
+			l.slowPages = max(l.slowPages-pages/2, 0)
+			continue
+		}
+		// The square of the slowness, because moving load away hides a part of it.
+		cut := m.capacity / min(math.Exp(2*excess), maxCapacityCut)
+		if l.slowPages = min(l.slowPages+pages, 2*warmUpPages); l.slowPages >= warmUpPages {
+			m.capacity = cut
+		} else if f.LearnedSlots > 0 {
+			m.capacity = max(cut, min(m.capacity, f.LearnedSlots))
+		}
+	}
+}
+
+// plausibleTime returns the member's relativeTime, or NaN if it may be serving a default page.
+func (m *Member) plausibleTime() float64 {
+	if m.verdicts != nil && slices.ContainsFunc(m.verdicts[:pageClasses], func(v verdict) bool { return v.Quick }) {
+		return math.NaN()
+	}
+	return m.Live.times.logRatio()
+}
+
+func (f *Farm) hasMedianSlots(m *Member) bool {
+	return m.Slots() < f.LearnedSlots*capacityTolerance && f.LearnedSlots < m.Slots()*capacityTolerance
+}
+
+// checkGuesses tests the capacities that differ from the median, which may be mere counts of CPUs.
+// One is refuted when a large member is slower than those of the median size, or a small one is
+// quicker. It counts again when the opposite is measured.
+func (f *Farm) checkGuesses(alive []*Member) {
+	var median relativeTime
+	for _, m := range alive {
+		if t := m.Live.times; f.hasMedianSlots(m) {
+			median.add(t.actual, t.expected, t.count)
+		}
+	}
+	for _, m := range alive {
+		if f.hasMedianSlots(m) {
+			m.Live.guessRefuted = false
+		} else if excess := m.Live.times.excessOver(median.logRatio()); excess != 0 {
+			m.Live.guessRefuted = (excess > 0) == (m.Slots() > f.LearnedSlots)
+		}
+	}
+}
+
+// assumedCapacity returns the capacity of a static server that has none configured: that of the
+// median node or, if no capacity is known at all, the usual load.
+func (f *Farm) assumedCapacity() float64 {
+	const minAssumed = 4
+	fallback := max(minAssumed, f.history.usualActive)
+	announced := lowerMedian(f.Members, func(m *Member) float64 {
+		if m.Physical == nil {
+			return m.Slots()
+		}
+		if m.Physical.Capacity > 0 {
+			fallback = 1 // the configured capacities may be relative to this default
+		}
+		return math.NaN()
+	})
+	return cmp.Or(f.LearnedSlots, announced, fallback)
+}
