@@ -22,6 +22,9 @@ type flow struct {
 	kind       string // see modelServer.ServeHTTP
 	rate, work float64
 	from, to   float64 // seconds between which clients arrive
+	sigma      float64 // of the logarithm of the work; 0: 0.55
+	maxWork    float64 // 0: no limit
+	hosts      int     // number of virtual hosts, of which a few are popular; 0: one
 
 	// paths lists the request targets, separated by spaces. In each request, "*" is replaced by a
 	// new word and "#" by a number. If paths is empty, static files use assetPaths, and other
@@ -58,8 +61,15 @@ func (c *modelClient) drawWork() float64 {
 	if c.even {
 		return c.work
 	}
-	const sigma = 0.55
-	return c.work * math.Exp(sigma*c.rng.NormFloat64()-sigma*sigma/2)
+	sigma := cmp.Or(c.sigma, 0.55)
+	return min(c.work*math.Exp(sigma*c.rng.NormFloat64()-sigma*sigma/2), cmp.Or(c.maxWork, math.Inf(1)))
+}
+
+func (c *modelClient) drawHost() string {
+	if c.hosts == 0 {
+		return "x"
+	}
+	return fmt.Sprintf("site%.0f.example", math.Pow(float64(c.hosts), c.rng.Float64()))
 }
 
 func (c *modelClient) drawPath() string {
@@ -156,8 +166,14 @@ func (c *modelClient) sendRequest(ctx context.Context, path string, work float64
 	if body > 0 {
 		method, extra = "POST", fmt.Sprintf("Content-Length: %d\r\n", body)
 	}
-	conn, err := c.writeHeaders(ctx, fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: x\r\nJob: %s %g %d %t\r\n%s%s\r\n",
-		method, path, c.kind, work, c.status, measured, extra, c.cookie))
+	if c.run.tuned {
+		defer c.run.awaitConnection(ctx, c.front)()
+		if ctx.Err() != nil {
+			return false
+		}
+	}
+	conn, err := c.writeHeaders(ctx, fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nJob: %s %g %d %t %d\r\n%s%s\r\n",
+		method, path, c.drawHost(), c.kind, work, c.status, measured, c.front%2, extra, c.cookie))
 	if err != nil {
 		return false
 	}

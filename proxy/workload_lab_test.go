@@ -22,10 +22,15 @@ type workload struct {
 	servers  []serverSpec
 	flows    []flow
 	events   workloadEvents
-	fronts   int     // 0: 1
-	from, to float64 // seconds between which requests are measured; 0: 4 and 22
-	timeout  float64 // of clients; 0: 60
-	sticky   bool    // a cookie keeps each client on its member
+	fronts   int      // 0: 1
+	from, to float64  // seconds between which requests are measured; 0: 4 and 22
+	timeout  float64  // of clients; 0: 60
+	sticky   bool     // a cookie keeps each client on its member
+	groups   []string // under which its results are reported
+
+	waitShare     float64 // the part of the work of "app" requests that needs no CPU
+	databaseCores int     // 0: ample
+	zoneDelay     float64 // seconds added if the indexes of front and server differ in parity
 
 	// The next three fields select the topology. By default, each member has an agent that proxies,
 	// and the fronts run on separate hosts.
@@ -35,6 +40,7 @@ type workload struct {
 
 	leastConn   bool // balance by open connections, without agents on the members
 	randomTies  bool // with leastConn, break ties at random instead of in turn
+	tuned       bool // with leastConn, see workload_tuned_test.go
 	capacity    bool // configure the true capacity
 	unprotected bool
 	released    int // number of members that, like older agents, announce no LoadDetail
@@ -77,12 +83,14 @@ type workloadRun struct {
 	ctx        context.Context // ends with the run
 	begin      time.Time       // of the traffic
 	models     []*modelServer
+	database   *workerPool
 	frontAddrs []string
 	idle       []chan *modelConn // by front
 
 	// The fields below are guarded by lab.mu.
 	result workloadResult
-	times  []float64 // ms
+	times  []float64      // ms
+	queues []backendQueue // by front
 }
 
 // elapsed returns the seconds since the traffic began.
@@ -103,7 +111,7 @@ func (w *workloadRun) recordRequest(start float64, ok, timedOut bool) {
 }
 
 // leastConnections models HAProxy's leastconn, in which members that tie take turns.
-func leastConnections(randomTies bool) candidacy.Spec {
+func (w *workloadRun) leastConnections() candidacy.Spec {
 	return candidacy.Spec{Name: "leastConn", Make: func(*candidacy.Args) candidacy.Step {
 		var mu sync.Mutex
 		turn, lastTurn := 0, map[string]int{}
@@ -113,19 +121,19 @@ func leastConnections(randomTies bool) candidacy.Spec {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			open := func(m *node.Member) int64 {
+			open := func(m *node.Member) float64 {
 				if m.Live.Unreachable(req.Now) {
 					return 1e9
 				}
-				return m.Live.Active() + m.Live.Streams()
+				return w.weighConnections(m, m.Live.Active()+m.Live.Streams())
 			}
-			if randomTies {
+			if w.randomTies {
 				req.Rand.Shuffle(len(in), func(i, j int) { in[i], in[j] = in[j], in[i] })
 			}
 			slices.SortStableFunc(in, func(a, b *node.Member) int {
 				return cmp.Or(cmp.Compare(open(a), open(b)), cmp.Compare(lastTurn[a.Key], lastTurn[b.Key]))
 			})
-			if turn++; !randomTies {
+			if turn++; !w.randomTies {
 				lastTurn[in[0].Key] = turn
 			}
 			return in
@@ -171,7 +179,11 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	}
 	if isFront {
 		a.chain = w.newChain()
-		site.Routes = w.routes(Route{Farm: "web", Chain: a.chain})
+		route := Route{Farm: "web", Chain: a.chain}
+		if w.tuned {
+			route.RetryOn = []int{500, 502, 503, 504}
+		}
+		site.Routes = w.routes(route)
 		w.frontAddrs, w.idle = append(w.frontAddrs, addr), append(w.idle, make(chan *modelConn, 64))
 	}
 	w.addNode(name, addr)
@@ -205,15 +217,19 @@ func (w *workloadRun) sendBeat(i int, a *modelAgent) {
 // startCluster starts the servers and agents, and the periodic heartbeats and snapshot updates.
 func (w *workloadRun) startCluster(seed uint64) {
 	w.reg = candidacy.Builtin()
-	w.reg.Add(leastConnections(w.randomTies))
+	w.reg.Add(w.leastConnections())
+	w.database = newWorkerPool(serverSpec{workers: 1e6, cores: w.databaseCores})
+	w.queues = make([]backendQueue, w.fronts)
 	w.agentless = w.agentless || w.leastConn
 	var agents []*modelAgent // in the order of w.nodes
-	var physicals []node.Physical
+	physicals := map[*modelServer]node.Physical{}
 	for i, spec := range w.servers {
 		s := &modelServer{
 			workerPool: newWorkerPool(spec), second: newWorkerPool(serverSpec{workers: spec.secondPool}),
 			run: w, addr: originAt(i), meter: node.NewMeter(4, time.Now()),
+			zone: i % 2, busyWorkers: make(chan struct{}, spec.workers),
 		}
+		s.absent.Store(spec.joinsLate)
 		s.startServer()
 		w.models = append(w.models, s)
 		options := node.MeterOptions{Slots: float64(spec.cpus), Learn: true, Protect: !w.unprotected, Connections: spec.connections}
@@ -221,8 +237,8 @@ func (w *workloadRun) startCluster(seed uint64) {
 			options.Slots, options.Learn = float64(cmp.Or(spec.cores, spec.workers)), false
 		}
 		s.meter.Configure(options, time.Now())
-		if name := fmt.Sprint("m", i); w.agentless {
-			physicals = append(physicals, node.Physical{Farm: "web", Name: name, URL: mustURL("http://" + s.addr)})
+		if name := fmt.Sprint("m", i); w.agentless || spec.static {
+			physicals[s] = node.Physical{Farm: "web", Name: name, URL: mustURL("http://" + s.addr)}
 		} else {
 			agents = append(agents, w.startAgent(name, agentAt(i), s, w.memberFronts && i < w.fronts, seed))
 		}
@@ -234,8 +250,11 @@ func (w *workloadRun) startCluster(seed uint64) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.phys = nil
-		for i, p := range physicals {
-			if s := w.models[i]; !s.absent.Load() && !s.down.Load() { // as with a health check
+		for _, s := range w.models {
+			if w.tuned && tick%10 == 0 {
+				s.checkApplication()
+			}
+			if p, ok := physicals[s]; ok && s.isInService() {
 				w.phys = append(w.phys, p)
 			}
 		}
@@ -255,6 +274,9 @@ func (w *workloadRun) startCluster(seed uint64) {
 			}
 			a.snap.Store(snap)
 		}
+		for i := 0; w.tuned && i < w.fronts; i++ {
+			w.admitWaiting(&w.queues[i])
+		}
 	}
 	step(0)
 	go func() {
@@ -269,6 +291,9 @@ func (w *workloadRun) startCluster(seed uint64) {
 func (w *workloadRun) runClients(seed uint64) {
 	var clients sync.WaitGroup
 	for i, f := range w.flows {
+		if w.tuned && f.unmeasured && (f.kind == "static" || f.kind == "scan") {
+			continue // another backend serves them, without a worker
+		}
 		clients.Go(func() {
 			rng, end := rand.New(rand.NewPCG(seed, uint64(i))), cmp.Or(f.to, w.to)
 			for at := f.from + rng.ExpFloat64()/f.rate; at < end; at += rng.ExpFloat64() / f.rate {

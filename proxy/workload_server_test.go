@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -23,7 +24,9 @@ type serverSpec struct {
 	cpus, workers, cores int
 	slowness, thrash     float64
 	connections          int
-	secondPool           int // workers for requests of the kind "pooled"
+	secondPool           int  // workers for requests of the kind "pooled"
+	static               bool // it has no agent, even if the others do
+	joinsLate            bool // it is absent at first
 }
 
 // workerPool runs jobs on the simulated clock. Like PHP, it finishes a job whose client has left.
@@ -102,15 +105,63 @@ type modelServer struct {
 	run    *workloadRun
 	addr   string
 	meter  *node.Meter
+	zone   int
+
+	busyWorkers                chan struct{} // a semaphore; see runApplication
+	unhealthy, failedLastCheck bool          // see checkApplication
 
 	status          atomic.Int64 // if not 0, every request gets this status at once
 	appStatus       atomic.Int64 // like status, but static files still work
+	fault           atomic.Int64 // 0, or a constant such as faultFlaky
 	lacksAssets     atomic.Bool  // requests of the kind "new-asset" get 404
 	absent          atomic.Bool  // the server is not a member of the farm
 	down            atomic.Bool  // the server refuses connections
 	streams, served atomic.Int64
 
 	stop func() // set by startServer
+}
+
+// Partial failures of the application. They affect requests of the kinds "app" and "tokens".
+const (
+	faultFlaky      = iota + 1 // a quarter of the requests fail
+	faultNoWrites              // POSTs fail
+	faultNoDatabase            // all requests fail after 3 s
+)
+
+// databaseShare is the part of workload.waitShare that is spent in the shared database.
+const databaseShare = 0.7
+
+// isInService reports whether a load balancer with a health check would use the server.
+func (s *modelServer) isInService() bool { return !s.absent.Load() && !s.down.Load() && !s.unhealthy }
+
+// applyFault reports whether the server's fault makes the request fail.
+func (s *modelServer) applyFault(r *http.Request, work float64) bool {
+	switch s.fault.Load() {
+	case faultFlaky:
+		return node.Mix(math.Float64bits(work))%4 == 0
+	case faultNoWrites:
+		return r.Method == http.MethodPost
+	case faultNoDatabase:
+		return sleepCtx(s.run.ctx, 3)
+	}
+	return false
+}
+
+// runApplication occupies a worker while it computes, queries the database and waits for other
+// services. It continues if the client leaves.
+func (s *modelServer) runApplication(work float64) {
+	await := func(done <-chan struct{}) {
+		select {
+		case <-done:
+		case <-s.run.ctx.Done():
+		}
+	}
+	s.busyWorkers <- struct{}{}
+	wait := work * s.run.waitShare
+	await(s.submitJob(work - wait))
+	await(s.run.database.submitJob(wait * databaseShare))
+	sleepCtx(s.run.ctx, wait*(1-databaseShare))
+	<-s.busyWorkers
 }
 
 func (s *modelServer) startServer() {
@@ -155,7 +206,7 @@ func (s *modelServer) faultStatus(kind string) int {
 }
 
 // ServeHTTP simulates the job in the request's Job header. The header gives the kind of request,
-// its amount of work, its status code, and whether it is measured.
+// its amount of work, its status code, whether it is measured, and its front's zone.
 func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	job := strings.Fields(r.Header.Get("Job"))
 	kind := job[0]
@@ -164,6 +215,13 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	if job[3] == "true" {
 		s.served.Add(1)
+	}
+	if s.run.zoneDelay > 0 && job[4] != strconv.Itoa(s.zone) {
+		sleepCtx(r.Context(), s.run.zoneDelay)
+	}
+	if (kind == "app" || kind == "tokens") && s.applyFault(r, work) {
+		w.WriteHeader(http.StatusInternalServerError)
+		return
 	}
 	if status := s.faultStatus(kind); status != 0 {
 		w.Header().Set("Wrong", "yes") // tells the client that this response is a failure, even with status 200
@@ -186,6 +244,8 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch kind {
 	case "static", "new-asset", "poll": // these requests need no worker
 		sleepCtx(ctx, work)
+	case "app":
+		s.runApplication(work)
 	case "events":
 		<-ctx.Done()
 	case "download":

@@ -12,10 +12,11 @@ import (
 	"testing"
 )
 
-var workloadSites = flag.String("workload.sites", "", "range FIRST-LAST of the sites in TestWorkloadGeneratedSites")
+var workloadSites = flag.String("workload.sites", "", "range FIRST-LAST of the sites in TestWorkloadGenerated*")
 
 // selectSites returns the range of generated sites to test, as the first and last site number.
-func selectSites(t *testing.T) (first, last uint64) {
+// The long suite has longCount sites.
+func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 	switch {
 	case *workloadSites != "":
 		if _, err := fmt.Sscanf(*workloadSites+"\n", "%d-%d\n", &first, &last); err != nil || first > last {
@@ -23,7 +24,7 @@ func selectSites(t *testing.T) (first, last uint64) {
 		}
 		return first, last
 	case isLongSuite():
-		return 1, 36
+		return 1, longCount
 	}
 	return 1, 3
 }
@@ -32,17 +33,28 @@ func selectSites(t *testing.T) (first, last uint64) {
 // randomly generated sites. A worse result counts only if the average of three more seeds is also
 // worse.
 func TestWorkloadGeneratedSites(t *testing.T) {
+	first, last := selectSites(t, 36)
+	compareSites(t, first, last, generateSite, nil)
+}
+
+// compareSites runs generated sites in parallel subtests, and limits the losses to least
+// connections. If observe is not nil, it receives each site's results with the first seed.
+func compareSites(t *testing.T, first, last uint64, generate func(uint64) (workload, string),
+	observe func(*testing.T, workload, policyComparison),
+) {
 	var (
 		mu                                     sync.Mutex
 		total, worse, better, confirmed, gross int
 		failed, baseFailed                     float64 // sums of percentages
 	)
-	first, last := selectSites(t)
 	for n := first; n <= last; n++ {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
-			w, description := generateSite(n)
+			w, description := generate(n)
 			c := w.compareWithLeastConn(t, w.play(t, *workloadSeed), *workloadSeed, 1)
+			if observe != nil {
+				observe(t, w, c)
+			}
 			isWorse, isBetter := c.judgeResults()
 			again, isConfirmed := c, false
 			if isWorse {
