@@ -167,3 +167,14 @@ func TestIdleOriginRemembersThatItIsSlow(t *testing.T) {
 		t.Errorf("Mu is %v after 20 idle seconds, want at most 3", got)
 	}
 }
+
+// In a long backlog, the concurrency at a request's start says little about its response time.
+func TestBacklogIsNotLearnedAsCapacity(t *testing.T) {
+	var f capacityFit
+	for range 200 {
+		f.add(2, 20, 0, math.Log(15), 1)
+		if got := f.add(2, 40, 0, math.Log(15), 1); got != 2 {
+			t.Fatalf("capacity is %v, want 2", got)
+		}
+	}
+}

@@ -17,10 +17,13 @@ const (
 )
 
 // limiter protects an origin from more concurrent requests than it can use. It has no limit until
-// there is evidence of overload, and never lowers one. The Meter's mutex guards it.
+// there is evidence of overload, and lowers only a loose one. The Meter's mutex guards it.
 type limiter struct {
 	limit int // maximum active requests; 0 means no limit
 	queue waitQueue
+	// isLoose says that the limit is twice what the origin needs. Queueing delays cheap requests
+	// behind costly ones, which pays only if the origin thrashes or clients give up.
+	isLoose bool
 
 	// The origin's state when it last had no backlog.
 	slots           float64
@@ -126,12 +129,15 @@ func (m *Meter) detectOverload(active int) {
 		m.suspendLimit()
 	case active >= 2*limit && l.saturated(active):
 		l.expectedThroughput = max(l.throughput, (l.completions-math.Sqrt(l.completions))/l.elapsed)
-		l.setLimit(limit, m.updatedAt)
+		keptThroughput := l.completions >= l.throughput*l.elapsed
+		if l.setLimit(limit, m.updatedAt); keptThroughput {
+			l.limit, l.isLoose = 2*limit, true
+		}
 	}
 }
 
 func (l *limiter) setLimit(limit int, now time.Duration) {
-	l.limit, l.deficit, l.limitReachedAt = limit, 0, now
+	l.limit, l.isLoose, l.deficit, l.limitReachedAt = limit, false, 0, now
 	l.decayEvidence(0)
 }
 
@@ -176,6 +182,8 @@ func (m *Meter) checkLimit(dt float64) {
 	switch measured := l.slowdown.count >= 8; {
 	case l.deficit > max(8, l.expectedThroughput/4), l.isIneffective() && !l.isCollapsed():
 		m.suspendLimit()
+	case l.isLoose && l.abandoned > 0.05:
+		l.setLimit(l.limit/2, m.updatedAt)
 	case measured && l.queue.Len() > 0 && !l.slowdown.exceeds(1.15): // the origin has idle workers
 		l.setLimit(l.limit+l.limit/2+1, m.updatedAt)
 	case measured:

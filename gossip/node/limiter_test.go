@@ -219,3 +219,23 @@ func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 		t.Errorf("%v completions were counted", m.limiter.completions)
 	}
 }
+
+func TestLimitIsLooseUntilThroughputDropsOrClientsGiveUp(t *testing.T) {
+	for completions, want := range map[float64]int{5: 4, 15: 8} {
+		m := limitedMeter()
+		m.updatedAt = time.Minute
+		m.limiter = limiter{
+			slots: 2, baselineSamples: 100, throughput: 10,
+			elapsed: 1, arrivals: 40, completions: completions, slowdown: average{10, 10},
+		}
+		if m.detectOverload(30); m.limiter.limit != want {
+			t.Errorf("at %v of 10 responses per second, the limit is %d, want %d", completions, m.limiter.limit, want)
+		}
+		for range 2 {
+			m.limiter.addEnd(m.updatedAt, true, 5)
+			if m.checkLimit(0); m.limiter.limit != 4 {
+				t.Errorf("the limit is %d after a client gave up, want 4", m.limiter.limit)
+			}
+		}
+	}
+}
