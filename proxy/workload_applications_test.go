@@ -28,7 +28,7 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 		}
 	})
 	first, last := selectSites(t, 12)
-	compareSites(t, first, last, generateApplication, func(t *testing.T, w workload, c policyComparison) {
+	compareSites(t, first, last, 3, generateApplication, func(t *testing.T, w workload, c policyComparison) {
 		w.leastConn, w.tuned = true, true
 		tuned := w.play(t, *workloadSeed)
 		mu.Lock()

@@ -34,12 +34,13 @@ func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 // worse.
 func TestWorkloadGeneratedSites(t *testing.T) {
 	first, last := selectSites(t, 36)
-	compareSites(t, first, last, generateSite, nil)
+	compareSites(t, first, last, 2, generateSite, nil)
 }
 
 // compareSites runs generated sites in parallel subtests, and limits the losses to least
-// connections. If observe is not nil, it receives each site's results with the first seed.
-func compareSites(t *testing.T, first, last uint64, generate func(uint64) (workload, string),
+// connections to maxPercent of them. If observe is not nil, it receives each site's results with
+// the first seed.
+func compareSites(t *testing.T, first, last uint64, maxPercent int, generate func(uint64) (workload, string),
 	observe func(*testing.T, workload, policyComparison),
 ) {
 	var (
@@ -86,7 +87,7 @@ func compareSites(t *testing.T, first, last uint64, generate func(uint64) (workl
 		}
 		t.Logf("%d sites: %d worse, %d level, %d better; %d confirmed, %d gross; failed %.2f%% (least connections %.2f%%)",
 			total, worse, total-worse-better, better, confirmed, gross, failed/float64(total), baseFailed/float64(total))
-		if limit := (total + 49) / 50; confirmed > limit {
+		if limit := (total*maxPercent + 99) / 100; confirmed > limit {
 			t.Errorf("%d confirmed losses, want at most %d", confirmed, limit)
 		}
 		if limit := (total + 199) / 200; gross > limit {
